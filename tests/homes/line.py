@@ -1,0 +1,42 @@
+"""The line between a site and the internet, which line.c emulates."""
+
+import ctypes
+import mmap
+import os
+
+from support import SCRATCH, URGENT
+
+
+class Line(ctypes.Structure):
+    """Settings and counters in memory that is shared with the emulator, so changes apply at once."""
+
+    _fields_ = (
+        ("up_mbits", ctypes.c_double),
+        ("down_mbits", ctypes.c_double),
+        # In each direction. A packet between two sites passes both their lines.
+        ("delay_ms", ctypes.c_double),
+        # The modem drops packets that would wait for longer.
+        ("queue_ms", ctypes.c_double),
+        ("is_cut", ctypes.c_double),
+        ("sent_bytes", ctypes.c_double),
+        ("received_bytes", ctypes.c_double),
+        # Number of times that the machine has not run the emulator for 100 ms.
+        ("stalls", ctypes.c_double),
+    )
+
+
+def connect(machine, backbone, device):
+    """Returns a new line between the device `wan` of a machine and a device of the backbone."""
+    state = os.memfd_create("line")
+    os.ftruncate(state, ctypes.sizeof(Line))
+    line = Line.from_buffer(mmap.mmap(state, 0))
+    line.up_mbits = 100
+    line.down_mbits = 100
+    line.delay_ms = 2
+    line.queue_ms = 100
+
+    descriptors = [state, machine.open_tun("wan"), backbone.open_tun(device)]
+    backbone.start(device, [*URGENT, SCRATCH / "line", *descriptors], pass_fds=descriptors)
+    for descriptor in descriptors:
+        os.close(descriptor)
+    return line
