@@ -95,3 +95,20 @@ gateway:
   nodeSelector: {}
   tolerations: []
   resources: null
+
+# A relay for invited nodes that accept no connections; see "Relay" in k8s/README.md.
+relay:
+  enabled: false
+  # Public host name or IPv4 address of its load balancer, which the coordinators pass on to the nodes.
+  host: null
+  # Each node takes one port of the load balancer, starting at 9401. Default: 50.
+  maxNodes: null
+  service:
+    annotations: {}
+    loadBalancerClass: null
+  env: []
+  envFrom: []
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
+  resources: null

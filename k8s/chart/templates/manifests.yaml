@@ -69,6 +69,10 @@ scripts/check-manifests compares the result with that of kustomize.
 {{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "node-ca" "secret" (dict "secretName" . "defaultMode" 0440))) -}}
 {{- end -}}
 {{- end -}}
+{{- if ($values.relay).enabled -}}
+{{- $host := required "relay.enabled needs relay.host" $values.relay.host -}}
+{{- $env = append $env (dict "name" "GRPC_RELAYS" "value" (printf "%s:9400" $host)) -}}
+{{- end -}}
 {{- with $values.recoveryKeySecretName -}}
 {{- $env = append $env (dict "name" "BACKUP_RECOVERY_KEY_FILE" "value" "/recovery/recovery.key") -}}
 {{- $_ := set $container "volumeMounts" (append $container.volumeMounts (dict "name" "recovery" "mountPath" "/recovery" "readOnly" true)) -}}

@@ -81,6 +81,18 @@ CHANGED_SECRETS = {
 INVITED = {
     "tls": {"enabled": True, "nodeCaSecretName": "other-root"},
     "storageNodes": {"enabled": True, "invitationSecretName": "other-invitation"},
+    "monitoring": {"enabled": True},
+    "relay": {
+        "enabled": True,
+        "host": "relay.example",
+        "service": {"annotations": {"pool": "pool-c"}, "loadBalancerClass": "example.com/class-c"},
+        "env": [{"name": "GATEWAY_RELAY_RATE", "value": "17MB"}],
+        "envFrom": [{"configMapRef": {"name": "relay-variables"}}],
+        "podLabels": {"tier": "tier-c"},
+        "nodeSelector": {"disk": "disk-c"},
+        "tolerations": [{"key": "taint-c"}],
+        "resources": {"requests": {"cpu": "1414m"}},
+    },
 }
 
 

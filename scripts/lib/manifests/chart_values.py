@@ -23,6 +23,10 @@ RELEASED = {"coordinator": ("coordinator-peers", "10Gi"), "store": ("store", "10
 INVALID: dict[str, dict[str, Any]] = {
     "value": {"env": [{"name": "REPLICATION_FACTOR", "value": 3}]},
     "nodeCaSecretName": {"storageNodes": {"enabled": True, "invitationSecretName": "invitation"}},
+    "relay.host": {"relay": {"enabled": True}, "tls": {"enabled": True, "nodeCaSecretName": "node-ca"}},
+    "tls.enabled": {"relay": {"enabled": True, "host": "relay.example"}},
+    "host": {"relay": {"host": "relay.example:9400"}},
+    "maxNodes": {"relay": {"maxNodes": 0}},
     "grpc": {"config": {"grpc": {"port": 9000}}},
     "http": {"config": {"http": {"port": 9000}}},
     "metrics_port": {"config": {"health": {"metrics_port": 9000}}},

@@ -114,11 +114,29 @@ def check_postgres_secure(file: Path, content: dict[str, Any], instances: Servic
 
 
 def check_volunteer(_file: Path, content: dict[str, Any], _replicas: Services, facts: Facts) -> Iterator[str]:
-    """Checks that the node keeps its credentials and its chunks."""
+    """Checks that the node keeps its credentials and its chunks, and knows its addresses."""
     store = content["services"]["store"]
     yield from differences(store["environment"], {"STORE_DATA": facts.data_path})
     if store["image"] != facts.image or store["volumes"] != [f"data:{facts.data_path}"]:
         yield f"store: needs the image {facts.image}, and a volume at {facts.data_path}"
+    if store.get("network_mode") != "host":
+        yield "store: cannot register its LAN address without the host's network"
+
+
+def check_relay(_file: Path, content: dict[str, Any], _replicas: Services, facts: Facts) -> Iterator[str]:
+    """Checks that the relay sees its clients' addresses, and gets no file but the CA certificate."""
+    relay = content["services"]["relay"]
+    settings = relay["environment"]
+    for variable in sorted(settings.keys() - facts.gateway_variables):
+        yield f"relay: {variable} is not a setting of the relay"
+    if relay["image"] != facts.image:
+        yield f"relay: the image is {relay['image']}, expected {facts.image}"
+    if relay.get("network_mode") != "host":
+        yield "relay: may not see its clients' addresses without the host's network"
+    if [mount["target"] for mount in relay["volumes"]] != [settings.get("COORDINATOR_CA_FILE")]:
+        yield "relay: must mount the CA certificate, and nothing else"
+    if f"http://{settings.get('GATEWAY_METRICS_LISTEN')}/ready" not in relay.get("healthcheck", {}).get("test", []):
+        yield "relay: the health check does not request /ready at GATEWAY_METRICS_LISTEN"
 
 
 def certificate_problems(coordinators: Services) -> Iterator[str]:
@@ -217,6 +235,7 @@ FILES: dict[str, Callable[[Path, dict[str, Any], Services, Facts], Iterator[str]
     "config/compose-secure.yaml": check_secure,
     "config/compose-storage.yaml": check_storage,
     "config/compose-volunteer.yaml": check_volunteer,
+    "config/compose-relay.yaml": check_relay,
     "config/compose-postgres.yaml": check_postgres,
     "config/compose-postgres-secure.yaml": check_postgres_secure,
 }

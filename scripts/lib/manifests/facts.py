@@ -12,6 +12,7 @@ OPTIONS = [
     Path("src/tls/src/credential_args.rs"),
     Path("src/store/src/args.rs"),
 ]
+GATEWAY_OPTIONS = Path("src/gateway/src/args.rs")
 IMAGE = "zephyrfs/coordinator"
 # Port for Raft and forwarded requests between replicas.
 PEER_PORT = 8092
@@ -32,9 +33,14 @@ class Facts:
         self.data_path = find(r"^VOLUME (\S+)$", dockerfile, "Dockerfile")
         self.variables = set(re.findall(r'\.env\("([A-Z_]+)"\)', settings)) | {"CONFIG_PATH"}
         for file in OPTIONS:
-            self.variables |= set(re.findall(r'env = "([A-Z_]+)"', (root / file).read_text(encoding="utf-8")))
+            self.variables |= variables_of_options(root / file)
+        self.gateway_variables = variables_of_options(root / GATEWAY_OPTIONS)
         if len(self.variables) < 2:
             raise SystemExit(f"check-manifests: no environment variables found in {SETTINGS}")
+
+
+def variables_of_options(file: Path) -> set[str]:
+    return set(re.findall(r'env = "([A-Z_]+)"', file.read_text(encoding="utf-8")))
 
 
 def find(pattern: str, text: str, file: str) -> str:

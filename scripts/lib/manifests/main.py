@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from lib.manifests import alerts, chart, chart_values, compose, image, kustomization
+from lib.manifests import alerts, chart, chart_relay, chart_values, compose, image, kustomization
 from lib.manifests.facts import Facts
 from lib.manifests.self_test import self_test
 
@@ -34,6 +34,7 @@ def check_compose(root: Path, file: str) -> list[str]:
 def chart_problems(root: Path) -> Iterator[str]:
     yield from chart_values.check(root, Facts(root))
     yield from chart.check(root, kustomizations(root), Facts(root))
+    yield from chart_relay.check(root, Facts(root))
 
 
 def check(root: Path) -> tuple[list[str], int]:
@@ -62,6 +63,8 @@ def check_one(root: Path, file: str) -> Iterable[str]:
         return check_compose(root, file)
     if file == alerts.RULES:
         return alerts.check(root)
+    if file == chart_relay.TEMPLATE:
+        return chart_relay.check(root, Facts(root))
     if file.startswith(chart.CHART) or file == chart_values.README:
         return chart_problems(root)
     return check_kustomization(root, (root / file).parent)

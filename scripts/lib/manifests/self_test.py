@@ -8,7 +8,7 @@ import tempfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from lib.manifests.facts import OPTIONS, SETTINGS
+from lib.manifests.facts import GATEWAY_OPTIONS, OPTIONS, SETTINGS
 
 COPIED = [
     "Cargo.toml",
@@ -22,6 +22,7 @@ COPIED = [
     "k8s",
     *map(str, SETTINGS),
     *map(str, OPTIONS),
+    str(GATEWAY_OPTIONS),
 ]
 
 STATEFUL_SET = "k8s/base/statefulset.yaml"
@@ -43,6 +44,8 @@ STORAGE = "k8s/storage/statefulset.yaml"
 COMPOSE_SECURE = "config/compose-secure.yaml"
 COMPOSE_POSTGRES_SECURE = "config/compose-postgres-secure.yaml"
 CHART = "k8s/chart/templates/manifests.yaml"
+COMPOSE_RELAY = "config/compose-relay.yaml"
+CHART_RELAY = "k8s/chart/templates/relay.yaml"
 CHART_PATCHES = "k8s/chart/templates/_patches.tpl"
 
 # Violations for the pods of the StatefulSet and of the Deployment: text that occurs once, its replacement, part of the
@@ -260,6 +263,19 @@ VIOLATIONS = [
         "HTTP\n          readinessProbe",
         "livenessProbe has the wrong scheme",
     ),
+    # Volunteers and relays.
+    ("config/compose-volunteer.yaml", "network_mode: host", "network_mode: bridge", "cannot register its LAN address"),
+    (COMPOSE_RELAY, "network_mode: host", "network_mode: bridge", "may not see its clients' addresses"),
+    (COMPOSE_RELAY, "GATEWAY_RELAY_RATE:", "RELAY_RATE:", "RELAY_RATE is not a setting"),
+    (COMPOSE_RELAY, "target: /certs/ca.crt", "target: /certs", "must mount the CA certificate"),
+    (COMPOSE_RELAY, "8073/ready", "8072/ready", "the health check does not request"),
+    (CHART_RELAY, "externalTrafficPolicy: Local", "externalTrafficPolicy: Cluster", "hides the clients' addresses"),
+    (CHART_RELAY, '"9401-{{', '"9402-{{', "the relay listens on"),
+    (CHART_RELAY, "(add1 $lastPort)", "$lastPort", "the Service publishes"),
+    (CHART_RELAY, "        - {port: {{ . }}}", "        - {port: 9400}", "the NetworkPolicy opens"),
+    (CHART_RELAY, "type: Recreate", "type: RollingUpdate", "several pods"),
+    (CHART_RELAY, "items: [{key: ca.crt, path: ca.crt}]", "optional: false", "more than the CA certificate"),
+    (CHART_RELAY, "name: GATEWAY_METRICS_LISTEN", "name: METRICS_LISTEN", "METRICS_LISTEN is not a setting"),
     # Documented steps.
     (
         "docs/operations/containers.md",
