@@ -4,7 +4,7 @@ import json
 import re
 from dataclasses import dataclass
 
-from support import BINARIES, URGENT, wait_for
+from support import BINARIES, wait_for
 
 REPLICA_PORTS = (8080, 8090, 8092)
 # Frequent heartbeats speed up the checks that count them. Nodes still survive a stall of many seconds.
@@ -44,7 +44,7 @@ class Status:
 class Cluster:
     """One replica on each host. `addresses_of` gives the addresses that a replica's name resolves to."""
 
-    def __init__(self, *hosts, addresses_of=lambda host: [host.site.public_ip], env=None):
+    def __init__(self, *hosts, addresses_of=lambda host: [host.site.public_ip], env=None, settings=None):
         self.host = hosts[0]
         self.internet = self.host.site.internet
         self.names = [self.internet.register_name(host.name, addresses_of(host)) for host in hosts]
@@ -60,9 +60,8 @@ class Cluster:
             "COORDINATOR_KEY_FILE": self.directory / "operator/operator.key",
         }
 
-        # Raft keeps its default timers, so replicas that wait for a core would hold elections.
-        priority = URGENT if len(hosts) > 1 else []
-        command = [*priority, BINARIES / "coordinator", *(f"--set={key}={value}" for key, value in TIMERS.items())]
+        options = [f"--set={key}={value}" for key, value in (TIMERS | (settings or {})).items()]
+        command = [BINARIES / "coordinator", *options]
         for host, name in zip(hosts, self.names, strict=True):
             host.start("coordinator", command, env, cwd=self.directory / name)
         wait_for(lambda: self.run("node", "list", output="json", check=False), lambda text: "items" in text)

@@ -29,6 +29,7 @@ struct state {
     double is_cut;
     double bytes[DIRECTIONS];
     double stalls;
+    double rounds;
 };
 
 struct packet {
@@ -123,5 +124,6 @@ int main(int count, char **arguments) {
         if (now() - began > pause + MIN_STALL) {
             state->stalls++;
         }
+        state->rounds++;
     }
 }

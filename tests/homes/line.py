@@ -4,7 +4,7 @@ import ctypes
 import mmap
 import os
 
-from support import SCRATCH, URGENT
+from support import SCRATCH, wait_for
 
 
 class Line(ctypes.Structure):
@@ -22,7 +22,15 @@ class Line(ctypes.Structure):
         ("received_bytes", ctypes.c_double),
         # Number of times that the machine has not run the emulator for 100 ms.
         ("stalls", ctypes.c_double),
+        # Iterations of the emulator's loop.
+        ("rounds", ctypes.c_double),
     )
+
+    def count_stalls(self):
+        """Returns `stalls`, including a stall that has not ended yet."""
+        rounds = self.rounds
+        wait_for(lambda: self.rounds > rounds, pause=0.05)
+        return self.stalls
 
 
 def connect(machine, backbone, device):
@@ -36,7 +44,7 @@ def connect(machine, backbone, device):
     line.queue_ms = 100
 
     descriptors = [state, machine.open_tun("wan"), backbone.open_tun(device)]
-    backbone.start(device, [*URGENT, SCRATCH / "line", *descriptors], pass_fds=descriptors)
+    backbone.start(device, [SCRATCH / "line", *descriptors], pass_fds=descriptors)
     for descriptor in descriptors:
         os.close(descriptor)
     return line

@@ -16,16 +16,17 @@ REACHED_BY_RELAY = "Others reach this node through a relay"
 
 
 class Node:
-    """A storage node that has joined with nothing but an invitation. Its id and zone are its host's name."""
+    """A storage node that has joined with an invitation. Its id and zone are its host's name."""
 
-    def __init__(self, cluster, host):
+    def __init__(self, cluster, host, *options):
         self.cluster = cluster
         self.host = host
         self.id = host.name
         self.disk = host.directory / "disk"
         replicas = [f"--coordinator={name}:8080" for name in cluster.names]
         invitation = cluster.run("node", "invite", "--node", self.id, "--zone", self.id, *replicas).strip()
-        self.process = host.start("store", [BINARIES / "store", "--data", self.disk], {"STORE_JOIN": invitation})
+        command = [BINARIES / "store", "--data", self.disk, *options]
+        self.process = host.start("store", command, {"STORE_JOIN": invitation})
 
     def record(self):
         return self.cluster.query("node", "show", self.id)
@@ -121,9 +122,9 @@ class User:
         self.program = binaries / "coordinator"
         self.env = cluster.client_env | {"COORDINATOR_TOKEN": cluster.token}
 
-    def run(self, *arguments):
+    def run(self, *arguments, check=True):
         began = time.monotonic()
-        output = self.host.run([self.program, *arguments, "--output=table"], self.env)
+        output = self.host.run([self.program, *arguments, "--output=table"], self.env, check)
         print(f"{self.host.name}, after {time.monotonic() - began:.1f} s: {output.strip()}")
         return output
 

@@ -13,8 +13,6 @@ RELEASE_0_18 = Path(os.environ["RELEASED_DIR"]) / "6813734"
 
 # Seconds for any one step. Only a failing test waits this long.
 TIMEOUT = 240
-# Prefix for commands that other work on the machine must not delay.
-URGENT = ["nice", "-n", "-15"]
 
 
 def wait_for(observe, is_expected=bool, pause=0.5):

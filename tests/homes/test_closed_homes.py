@@ -2,6 +2,7 @@
 
 import socket
 import ssl
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from urllib.parse import urlsplit
@@ -112,6 +113,24 @@ def test_tunnel_ends_when_the_node_is_revoked_or_its_port_is_forwarded(internet,
     assert ben.record()["addresses"][0] == f"https://{home.public_ip}:{NODE_PORT}"
     relay.process.kill()
     ana.assert_reads("photos", photos)
+
+
+def test_relay_serves_a_node_after_its_first_certificate_has_expired(internet):
+    validity_seconds = 60
+    cluster = Cluster(Server(internet, "server"), settings={"tls.node_cert_validity": f"{validity_seconds}s"})
+    Gateway(cluster, cluster.host, "relay")
+    (ben,) = relayed_volunteers(cluster, "ben")
+    addresses = ben.addresses("relay")
+    ana = User(cluster, at_home(internet, "ana"))
+    note = random_files(count=1)
+    ana.put("note", note, "--durability=1")
+
+    # The extra time covers two of the relay's checks.
+    until = time.monotonic() + validity_seconds + 10
+    while time.monotonic() < until:
+        time.sleep(4)
+        ana.assert_reads("note", note)
+    wait_for(lambda: ben.addresses("relay"), lambda current: current == addresses)
 
 
 def test_stranger_does_not_lock_others_out_of_a_relayed_node(internet, cluster):

@@ -1,9 +1,13 @@
 """Slow and busy lines, and replicas at home."""
 
+import time
+
 from cluster import REPLICA_PORTS, Cluster
 from network import at_home
 from programs import NODE_PORT, User, join, open_volunteers
-from support import random_files, wait_for
+from support import TIMEOUT, random_files, wait_for
+
+SLOW_RAFT = {"raft.heartbeat_interval": "500ms", "raft.election_timeout_min": "5s", "raft.election_timeout_max": "8s"}
 
 
 def replica_hosts(internet, hairpin):
@@ -23,19 +27,32 @@ def wait_for_three_voters(cluster):
     return wait_for(lambda: cluster.query("cluster", "status"), has_three_voters)
 
 
+def repeat_after_stall(line, action):
+    """Repeats a failed action only if the test machine has stalled meanwhile, which lengthens the round trip."""
+    deadline = time.monotonic() + TIMEOUT
+    while True:
+        stalls = line.stalls
+        try:
+            return action()
+        except AssertionError:
+            if line.count_stalls() == stalls or time.monotonic() > deadline:
+                raise
+
+
 def test_default_flags_work_at_a_round_trip_of_1200_ms(internet, cluster):
     open_volunteers(cluster, "ben", "cat", "dan")
     ana = User(cluster, at_home(internet, "ana"))
-    ana.host.site.line.delay_ms = 600
+    line = ana.host.site.line
+    line.delay_ms = 600
     note = random_files(count=1, size=2_000)
-    ana.put("note", note)
-    assert "note" in ana.run("file", "list")
-    ana.assert_reads("note", note)
+    repeat_after_stall(line, lambda: ana.put("note", note))
+    assert "note" in repeat_after_stall(line, lambda: ana.run("file", "list"))
+    repeat_after_stall(line, lambda: ana.assert_reads("note", note))
 
 
 def test_replicas_form_a_cluster_without_hairpin_nat(internet):
     hosts = replica_hosts(internet, hairpin=False)
-    cluster = Cluster(*hosts)
+    cluster = Cluster(*hosts, settings=SLOW_RAFT)
     wait_for_three_voters(cluster)
     join(cluster, hosts)
     dan = User(cluster, at_home(internet, "dan"))
@@ -62,5 +79,6 @@ def test_download_through_long_queues_causes_at_most_one_election(internet):
     dan.assert_reads("film", film)
     elections = wait_for_three_voters(cluster)["term"] - first_term
     # A stall of the test machine looks like a failed leader, so it rightly causes an election.
-    stalls = max(line.stalls for line in lines)
+    stalls = max(line.count_stalls() for line in lines)
+    print(f"{elections} elections, {stalls:.0f} stalls")
     assert elections <= 1 + stalls
