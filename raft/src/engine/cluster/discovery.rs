@@ -1,7 +1,9 @@
 //! Discovery of the other replicas.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 
+use itertools::Itertools;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::encoding::Version;
@@ -145,6 +147,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             (address, greet::<R>(&*service, request).await)
         });
         let mut replicas: Vec<(Replica, GreetReply)> = Vec::new();
+        let mut silent = Vec::new();
         for (address, reply) in futures::future::join_all(requests).await {
             match reply {
                 Ok((replica, reply)) => {
@@ -155,13 +158,38 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                         replicas.push((replica, reply));
                     }
                 }
-                Err(reason) => unreachable.push(format!("{address} ({reason})")),
+                Err(reason) => silent.push((address, reason)),
             }
         }
+        // Without hairpin NAT, this replica cannot reach its own public address.
+        silent.retain(|(address, _)| *address != self.peer.address);
+        if silent
+            .iter()
+            .any(|(address, _)| address.parse::<SocketAddr>().is_ok())
+        {
+            let own = self.resolve_own_address().await;
+            silent.retain(|(address, _)| !own.contains(address));
+        }
+        unreachable.extend(
+            silent
+                .iter()
+                .map(|(address, reason)| format!("{address} ({reason})")),
+        );
         DiscoveredPeers {
             replicas,
             unreachable,
         }
+    }
+
+    /// Returns the IP addresses of this replica's advertised name, unless they may belong to several hosts.
+    async fn resolve_own_address(&self) -> Vec<String> {
+        let resolved = R::timeout(GREET_TIMEOUT, self.transport.resolve(&self.peer.address)).await;
+        let addresses = resolved.ok().and_then(Result::ok).unwrap_or_default();
+        let is_one_per_family = addresses
+            .iter()
+            .map(|address| address.starts_with('['))
+            .all_unique();
+        if is_one_per_family { addresses } else { Vec::new() }
     }
 
     /// Returns the addresses of the configured peers and of the members, and descriptions of names that cannot be
@@ -174,6 +202,10 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let others = members.nodes().filter(|(id, _)| **id != self.raft_id);
         addresses.extend(others.map(|(id, peer)| self.addresses.find(*id, &peer.address)));
         addresses.remove("");
+        // An empty replica still tries its own address: if a member answers there, it must not form a second cluster.
+        if members.get_node(&self.raft_id).is_some() {
+            addresses.remove(&self.peer.address);
+        }
         (addresses, unreachable)
     }
 

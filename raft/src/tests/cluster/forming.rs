@@ -146,3 +146,52 @@ fn crashes_while_forming_never_lead_to_two_clusters() {
         assert_one_cluster(&sim, 3).await;
     });
 }
+
+#[test]
+fn replicas_without_hairpin_nat_form_restart_and_replace_a_disk() {
+    each_seed(0..2, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        for name in sim.names() {
+            sim.network.cut(&name, &name);
+        }
+        start_in_any_order(&mut sim).await;
+        assert_one_cluster(&sim, 3).await;
+        let old_id = sim.raft_id("a");
+        for name in sim.names() {
+            sim.crash(&name, Crash::Kill);
+        }
+        sim.wipe("a");
+        sim.start("a").await;
+        sim.advance(LONG).await;
+        assert_eq!(sim.status("a").cluster_id, "");
+        sim.start_all().await;
+        sim.wait_until("the old identity is replaced", LONG, |sim| {
+            sim.names().iter().all(|name| {
+                sim.status(name)
+                    .members
+                    .iter()
+                    .all(|member| member.raft_id != old_id)
+            }) && sim.status("a").not_ready.is_none()
+        })
+        .await;
+        assert_one_cluster(&sim, 3).await;
+    });
+}
+
+#[test]
+fn silent_ip_address_is_ignored_only_if_it_is_the_replicas_own() {
+    each_seed(0..1, |seed| async move {
+        let (own, other) = ("203.0.113.1:8092", "203.0.113.2:8092");
+        let mut sim = Simulation::new(seed, 1);
+        sim.set_peers(["replicas:8092"]);
+        sim.network.set_name("replicas:8092", &[own, other]);
+        sim.start("a").await;
+        for advertised in [&[own, other][..], &[own]] {
+            sim.network.set_name("a:8092", advertised);
+            sim.advance(LONG).await;
+            assert_eq!(sim.status("a").cluster_id, "");
+        }
+        sim.network.set_name("replicas:8092", &[own]);
+        assert_one_cluster(&sim, 1).await;
+    });
+}

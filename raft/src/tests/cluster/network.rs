@@ -46,6 +46,8 @@ struct Inner {
     powered_off: BTreeSet<String>,
     /// Host names by addresses that are not in use any more.
     former_addresses: BTreeMap<String, String>,
+    /// Addresses by DNS name.
+    names: BTreeMap<String, Vec<String>>,
     uplinks: Uplinks,
 }
 
@@ -66,12 +68,19 @@ impl Network {
             blocked: BTreeSet::new(),
             powered_off: BTreeSet::new(),
             former_addresses: BTreeMap::new(),
+            names: BTreeMap::new(),
             uplinks: Uplinks::default(),
         })))
     }
 
     pub(super) fn listen(&self, address: &str, endpoint: Endpoint) {
         self.inner().endpoints.insert(address.to_owned(), endpoint);
+    }
+
+    /// Sets the addresses to which a name resolves.
+    pub(super) fn set_name(&self, name: &str, addresses: &[&str]) {
+        let addresses = addresses.iter().map(ToString::to_string).collect();
+        self.inner().names.insert(name.to_owned(), addresses);
     }
 
     /// Lets a host respond again.
@@ -260,6 +269,7 @@ impl Transport for SimulatedTransport {
         if name == ALL_REPLICAS {
             return Ok(self.network.addresses());
         }
-        Err(PeerError::Unreachable(format!("cannot resolve {name}")))
+        let found = self.network.inner().names.get(name).cloned();
+        found.ok_or_else(|| PeerError::Unreachable(format!("cannot resolve {name}")))
     }
 }
