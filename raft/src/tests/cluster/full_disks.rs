@@ -83,6 +83,10 @@ fn follower_that_cannot_write_its_snapshot_says_so_and_does_not_count() {
         assert_eq!(sim.status(&leader).failure_tolerance, 0);
         sim.running_disk(&broken).refuse_snapshots(false);
         sim.wait_ready(LONG).await;
+        sim.wait_until("the follower counts again", LONG, |sim| {
+            sim.status(&leader).failure_tolerance == 1
+        })
+        .await;
         assert_equal_rows(&sim).await;
     });
 }
