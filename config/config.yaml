@@ -120,8 +120,8 @@ raft:
   # snapshot.
   snapshot_every: 50000
   keep_entries: 100000
-  # Interval between the leader's heartbeats, and the range of the random election timeout. Increase all three on slow
-  # disks or networks.
+  # Interval between the leader's heartbeats, and the range of the random election timeout. This range grows with
+  # the measured round trips between replicas. Any other range is fixed.
   heartbeat_interval: 60ms
   election_timeout_min: 180ms
   election_timeout_max: 280ms

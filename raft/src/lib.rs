@@ -33,7 +33,9 @@ pub use grpc::{Grpc, serve_peers};
 pub use log::Recovered;
 pub use machine::SnapshotView;
 pub use meter::{NoopObserver, Observer};
-pub use peers::{ConnectionPurpose, NoTransport, PeerError, PeerService, Replies, Requests, Transport};
+pub use peers::{
+    ConnectionPurpose, DEFAULT_ELECTION, NoTransport, PeerError, PeerService, Replies, Requests, Transport,
+};
 pub use recent::Decision;
 pub use responder::CommandResponder;
 pub use types::{LogCommand, LogData, Outcome, Peer, RaftTypes};

@@ -23,6 +23,9 @@ pub trait Observer: Send + Sync + 'static {
 
     /// The state was committed to disk.
     fn state_committed(&self, took: Duration);
+
+    /// Reports the maximum election timeout in effect.
+    fn election_timeout(&self, timeout: Duration);
 }
 
 /// Ignores all durations.
@@ -35,6 +38,7 @@ impl Observer for NoopObserver {
     fn committed(&self, _took: Duration) {}
     fn applied(&self, _took: Duration) {}
     fn state_committed(&self, _took: Duration) {}
+    fn election_timeout(&self, _timeout: Duration) {}
 }
 
 /// Clock and observer of an engine. Clones share them.

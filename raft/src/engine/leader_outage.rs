@@ -18,7 +18,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(2);
 
 /// Requests fail after this time without a leader that reaches a majority. Elections take about a second, so a longer wait
 /// means that the quorum is lost. Many clients give up after five or ten seconds, and would not learn the reason.
-pub(super) const MAX_LEADER_WAIT: Duration = Duration::from_secs(4);
+const MAX_LEADER_WAIT: Duration = Duration::from_secs(4);
 
 /// A replica that gets messages from the leader but cannot reach it for this long is not ready, because writes fail there. The
 /// leader answers from memory, so this is a fault of the network or of an address.
@@ -28,11 +28,16 @@ const MAX_UNREACHABLE: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl<R: AsyncRuntime> RaftEngine<R> {
-    /// Waits for `within`, but stops after [`MAX_LEADER_WAIT`] without a leader that reaches a majority.
+    /// [`MAX_LEADER_WAIT`], extended for slow lines.
+    pub(super) fn max_leader_wait(&self) -> Duration {
+        self.timeouts.extend(MAX_LEADER_WAIT)
+    }
+
+    /// Waits for `within`, but stops after [`Self::max_leader_wait`] without a leader that reaches a majority.
     pub(super) async fn wait_while_led(&self, within: Duration) {
         let started = R::Instant::now();
         let mut last_led = started;
-        while last_led.elapsed() < MAX_LEADER_WAIT {
+        while last_led.elapsed() < self.max_leader_wait() {
             let left = within.saturating_sub(started.elapsed());
             if left.is_zero() {
                 return;
@@ -67,7 +72,9 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             });
         }
         let outage = self.leader_contact.leader_age();
-        if outage < GRACE_PERIOD + self.timing.election.1 || self.has_responsive_leader() {
+        if outage < GRACE_PERIOD + self.timeouts.extend(self.timing.election.1)
+            || self.has_responsive_leader()
+        {
             return Ok(());
         }
         let cause = self.join_status.reason();
@@ -99,7 +106,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             Some(_) => {
                 self.leader_contact
                     .age()
-                    .is_some_and(|age| age < self.timing.election.1)
+                    .is_some_and(|age| age < self.timeouts.extend(self.timing.election.1))
                     && !self.member_reports.lacks_quorum()
             }
             None => false,

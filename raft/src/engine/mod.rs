@@ -3,6 +3,7 @@
 mod clock;
 mod cluster;
 mod compacting;
+mod elections;
 mod engine_trait;
 mod housekeeping;
 mod installing;
@@ -12,6 +13,7 @@ mod leadership_timer;
 mod opening;
 mod options;
 mod peer_service;
+mod probing;
 mod proposing;
 mod reading;
 mod scrub;
@@ -40,7 +42,7 @@ use crate::disk::{DatabaseKind, Disk};
 use crate::error::StoreError;
 use crate::log::{LogStore, record_reached};
 use crate::machine::{Machine, StateStore};
-use crate::peers::{AddressBook, Connections, Routes, Transport};
+use crate::peers::{AddressBook, Connections, Routes, Timeouts, Transport};
 use crate::recent::Recent;
 use crate::types::{Peer, RaftTypes};
 use cluster::{ForeignReplicas, JoinStatus, MemberReports, StoredEntries, Versions};
@@ -61,10 +63,14 @@ pub struct RaftEngine<R: AsyncRuntime> {
     peer: Peer,
     formation: Formation,
     timing: Timing,
+    timeouts: Arc<Timeouts>,
+    /// False while a sole voter with peers looks for rivals.
+    may_campaign: AtomicBool,
     transport: Arc<dyn Transport>,
     routes: Arc<Routes<R>>,
     addresses: Arc<AddressBook>,
     connections: Connections,
+    probes: Connections,
     forwarder: Forwarder<R>,
     read_rounds: ReadRounds<R>,
     recent: Arc<Recent>,

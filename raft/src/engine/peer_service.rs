@@ -115,7 +115,7 @@ where
 
     async fn vote(&self, request: VoteRequest) -> Result<VoteReply, PeerError> {
         self.0.routes.check(request.route.as_ref())?;
-        let response = self.0.raft.vote(wire::vote_request_from::<R>(&request)?).await;
+        let response = self.0.handle_vote(wire::vote_request_from::<R>(&request)?).await;
         Ok(wire::vote_reply::<R>(&response.map_err(|error| stopped(&error))?))
     }
 
@@ -123,8 +123,7 @@ where
         self.0.routes.check(request.route.as_ref())?;
         let response = self
             .0
-            .raft
-            .pre_vote(wire::vote_request_from::<R>(&request)?)
+            .handle_pre_vote(wire::vote_request_from::<R>(&request)?)
             .await;
         Ok(wire::vote_reply::<R>(&response.map_err(|error| stopped(&error))?))
     }

@@ -3,8 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
+use openraft::Raft;
 use openraft::type_config::AsyncRuntime;
-use openraft::{Config, Raft};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -18,7 +18,7 @@ use super::takeover::Stalls;
 
 use super::{Options, RaftEngine, StartError};
 use crate::machine::Machine;
-use crate::peers::{AddressBook, ConnectionTimeouts, Connections, PeerNetwork, Routes};
+use crate::peers::{AddressBook, ConnectionPurpose, Connections, PeerNetwork, Routes, Timeouts};
 use crate::recent::Recent;
 
 impl<R: AsyncRuntime> RaftEngine<R> {
@@ -46,22 +46,15 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         } = options;
         let raft_id = log.identity().raft_id;
         store.write().header_mut().raft_id = raft_id;
-        // A sole voter with peers first looks for rivals.
-        let config = Config {
-            enable_elect: formation.is_alone(),
-            ..timing.to_config(&peer.name)
-        };
-        let config = config
+        let config = timing
+            .to_config(&peer.name)
             .validate()
             .map_err(|e| StartError::Settings(e.to_string()))?;
         let recent = Arc::new(Recent::default());
         let machine = Machine::new(Arc::clone(&store), Arc::clone(&recent), raft_id, newest_version);
         let routes = Routes::new(log.clone());
         let addresses = Arc::new(AddressBook::default());
-        let timeouts = ConnectionTimeouts {
-            heartbeats: timing.election.1,
-            entries: timing.request_timeout(),
-        };
+        let timeouts = Arc::new(Timeouts::new(timing.heartbeat, timing.election));
         let stalled_ms = Arc::default();
         let network = PeerNetwork {
             transport: Arc::clone(&transport),
@@ -69,9 +62,9 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             log: log.clone(),
             addresses: Arc::clone(&addresses),
             replaced: Arc::default(),
-            votes: Arc::default(),
+            votes: Arc::new(Connections::new(&transport, ConnectionPurpose::Log)),
             stalled_ms: Arc::clone(&stalled_ms),
-            timeouts,
+            timeouts: Arc::clone(&timeouts),
         };
         let raft = Raft::new(raft_id, Arc::new(config), network, log.clone(), machine)
             .await
@@ -87,11 +80,8 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         {
             addresses.ignore_stored();
         }
-        if !membership.voter_ids().eq([raft_id]) {
-            raft.runtime_config().elect(true);
-        }
+        let may_campaign = formation.is_alone() || !membership.voter_ids().eq([raft_id]);
         let flush_every = timing.flush;
-        let request_timeout = timing.request_timeout();
         let engine = Arc::new_cyclic(|weak_self| Self {
             weak_self: Weak::clone(weak_self),
             raft,
@@ -99,11 +89,15 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             peer,
             formation,
             timing,
-            forwarder: Forwarder::new(Arc::clone(&transport), Arc::clone(&routes), request_timeout),
+            forwarder: Forwarder::new(Arc::clone(&transport), Arc::clone(&routes), Arc::clone(&timeouts)),
+            member_reports: MemberReports::new(Arc::clone(&timeouts)),
+            timeouts,
+            may_campaign: AtomicBool::new(may_campaign),
+            connections: Connections::new(&transport, ConnectionPurpose::Requests),
+            probes: Connections::new(&transport, ConnectionPurpose::Requests),
             transport,
             routes,
             addresses,
-            connections: Connections::default(),
             read_rounds: ReadRounds::default(),
             recent,
             leader_contact: Arc::default(),
@@ -111,7 +105,6 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             stalls: Stalls::new(stalled_ms),
             join_status: JoinStatus::default(),
             foreign: ForeignReplicas::default(),
-            member_reports: MemberReports::default(),
             own_report: Mutex::default(),
             stored_entries: StoredEntries::default(),
             lost_data: OnceLock::new(),
@@ -137,6 +130,8 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         engine.maintain_membership();
         engine.log_leader_changes();
         engine.monitor_leader();
+        engine.start_probing();
+        engine.start_election_timer();
         Ok(engine)
     }
 

@@ -119,12 +119,12 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         } else {
             self.member_reports.had_quorum() == Some(false)
         };
-        if self.stalls.is_lasting() || lacks_quorum {
+        if self.stalls.is_lasting(&self.timeouts) || lacks_quorum {
             return Some(
                 "the leader has no majority that answers, is up to date and has disk space".to_owned(),
             );
         }
-        if let Some(reason) = self.leader_contact.unknown_entry(CONTACT_TIMEOUT) {
+        if let Some(reason) = self.leader_contact.unknown_entry(self.contact_timeout()) {
             return Some(reason);
         }
         if let Some(reason) = self.unreachable_leader() {
@@ -159,7 +159,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         metrics: &RaftMetrics<RaftTypes<R>>,
         members: &Members,
     ) -> Option<String> {
-        let seconds = CONTACT_TIMEOUT.as_secs();
+        let seconds = self.contact_timeout().as_secs();
         if metrics.current_leader.is_none() {
             return Some("there is no leader".to_owned());
         }
@@ -181,12 +181,18 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let acknowledged = metrics
             .last_quorum_acked
             .map(|acknowledged| acknowledged.elapsed());
-        members.voters().count() == 1 || acknowledged.is_some_and(|age| age < CONTACT_TIMEOUT)
+        members.voters().count() == 1 || acknowledged.is_some_and(|age| age < self.contact_timeout())
+    }
+
+    fn contact_timeout(&self) -> Duration {
+        self.timeouts.extend(CONTACT_TIMEOUT)
     }
 
     /// Returns true if a leader has sent something recently.
     pub(super) fn has_leader_contact(&self) -> bool {
-        self.leader_contact.age().is_some_and(|age| age < CONTACT_TIMEOUT)
+        self.leader_contact
+            .age()
+            .is_some_and(|age| age < self.contact_timeout())
     }
 }
 

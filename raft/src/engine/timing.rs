@@ -5,12 +5,14 @@ use std::time::Duration;
 use openraft::{Config, SnapshotPolicy};
 use zephyrfs_core::upgrade::UpgradeGate;
 
+use crate::peers::MAX_MEASURED;
+
 /// Intervals, timeouts and log retention.
 #[derive(Debug, Clone)]
 pub struct Timing {
     /// Interval of the leader's heartbeats.
     pub heartbeat: Duration,
-    /// Minimum and maximum election timeout.
+    /// Minimum and maximum election timeout. Only [`crate::DEFAULT_ELECTION`] grows with the measured delays.
     pub election: (Duration, Duration),
     /// Interval at which applied rows are written to disk.
     pub flush: Duration,
@@ -25,28 +27,18 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Timeout of connections for requests. It is longer than an election: a leader that stalls for less than an
-    /// election timeout remains the leader, and closing its connection would leave the outcome of pending commands
-    /// unknown. A lost leader is noticed anyway, because another one replaces it.
-    pub(super) fn request_timeout(&self) -> Duration {
-        self.election.1 * 4
-    }
-
-    /// Timeout of a heartbeat. openraft uses one setting for this and for the heartbeat interval, so the engine
-    /// triggers heartbeats itself. Otherwise a cluster stops when round trips take longer than the interval.
-    fn heartbeat_timeout(&self) -> Duration {
-        self.heartbeat.max(self.election.0 * 2 / 3)
-    }
-
+    /// openraft's timers cannot change while it runs. They are therefore only upper bounds, and the engine applies the
+    /// timeouts in effect.
     pub(super) fn to_config(&self, name: &str) -> Config {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let bound = millis(self.election.1 + MAX_MEASURED);
         Config {
             cluster_name: name.to_owned(),
-            heartbeat_interval: millis(self.heartbeat_timeout()),
-            election_timeout_min: millis(self.election.0),
-            election_timeout_max: millis(self.election.1),
-            // A returning replica must not cause an election.
-            enable_pre_vote: Some(true),
+            // Also the timeout of a heartbeat. openraft requires that these three ascend.
+            heartbeat_interval: bound,
+            election_timeout_min: bound.saturating_add(1),
+            election_timeout_max: bound.saturating_add(2),
+            enable_elect: false,
             // A restarted leader could answer from a state that is older than its acknowledged writes.
             enable_leader_restore: Some(false),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_every),

@@ -26,8 +26,11 @@ use super::dialer::Dialer;
 use super::{CONNECTION_WINDOW, MAX_MESSAGE, STREAM_WINDOW};
 use crate::peers::{ConnectionPurpose, PeerError, PeerService, Replies, Requests, Transport};
 
-/// Longest time to find and reach a peer. Discovery gives up after a second, and should learn the cause.
+/// Time to find and reach a peer on a LAN. Discovery gives up after a second there, and should learn the cause.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The same for connections with a long timeout.
+const MAX_DIAL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Connects to peers over gRPC.
 #[derive(Debug, Clone)]
@@ -63,8 +66,7 @@ impl Transport for Grpc {
                 )));
             }
         };
-        // Keepalive messages detect a dead peer, even while nothing else is sent. `timeout` is below the election
-        // timeout for heartbeats.
+        // Keepalive messages detect a dead peer, even while nothing else is sent.
         let endpoint = endpoint
             .connect_timeout(timeout)
             .http2_keep_alive_interval(timeout / 2)
@@ -72,10 +74,10 @@ impl Transport for Grpc {
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW);
+        let dial_timeout = (timeout / 2).clamp(DIAL_TIMEOUT, MAX_DIAL_TIMEOUT).min(timeout);
         let dialer = self.dialer.clone();
-        let channel = endpoint.connect_with_connector_lazy(service_fn(move |uri| {
-            dialer.clone().open(uri, timeout.min(DIAL_TIMEOUT))
-        }));
+        let channel = endpoint
+            .connect_with_connector_lazy(service_fn(move |uri| dialer.clone().open(uri, dial_timeout)));
         let client = PeersClient::new(channel)
             .max_decoding_message_size(MAX_MESSAGE)
             .max_encoding_message_size(MAX_MESSAGE);

@@ -30,6 +30,7 @@ use super::heartbeats::HeartbeatStream;
 use super::replaced::ReplacedIds;
 use super::routes::Routes;
 use super::snapshots::SnapshotTransfer;
+use super::timeouts::Timeouts;
 use super::transport::{ConnectionPurpose, Transport};
 use super::wire;
 use crate::log::LogStore;
@@ -52,20 +53,8 @@ pub(crate) struct PeerNetwork<R: AsyncRuntime> {
     pub(crate) votes: Arc<Connections>,
     /// Milliseconds for which this leader has been unable to commit.
     pub(crate) stalled_ms: Arc<AtomicU32>,
-    pub(crate) timeouts: ConnectionTimeouts,
+    pub(crate) timeouts: Arc<Timeouts>,
 }
-
-/// Keepalive timeouts of connections to peers.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ConnectionTimeouts {
-    /// The maximum election timeout: short, so that a dead peer is noticed early.
-    pub(crate) heartbeats: Duration,
-    /// Longer, because keepalive frames queue behind the entries.
-    pub(crate) entries: Duration,
-}
-
-/// Keepalive timeout while megabytes of a snapshot are queued.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<R: AsyncRuntime> PeerNetwork<R> {
     fn link(&self, target: u64, peer: &Peer, lane: ConnectionPurpose) -> PeerLink<R> {
@@ -73,19 +62,13 @@ impl<R: AsyncRuntime> PeerNetwork<R> {
             target,
             peer: peer.clone(),
             lane,
-            timeout: match lane {
-                ConnectionPurpose::Heartbeats => self.timeouts.heartbeats,
-                ConnectionPurpose::Log | ConnectionPurpose::Requests => self.timeouts.entries,
-                ConnectionPurpose::Snapshots => SNAPSHOT_TIMEOUT,
-            },
-            transport: Arc::clone(&self.transport),
+            timeouts: Arc::clone(&self.timeouts),
             routes: Arc::clone(&self.routes),
             log: self.log.clone(),
             addresses: Arc::clone(&self.addresses),
             replaced: Arc::clone(&self.replaced),
             stalled_ms: Arc::clone(&self.stalled_ms),
-            late_ms: u32::try_from(self.timeouts.heartbeats.as_millis() / 2).unwrap_or(u32::MAX),
-            connection: None,
+            connections: Connections::new(&self.transport, lane),
             votes: Arc::clone(&self.votes),
             failures: 0,
             limit: Arc::default(),
@@ -115,17 +98,13 @@ pub(crate) struct PeerLink<R: AsyncRuntime> {
     pub(super) target: u64,
     pub(super) peer: Peer,
     lane: ConnectionPurpose,
-    timeout: Duration,
-    transport: Arc<dyn Transport>,
+    timeouts: Arc<Timeouts>,
     pub(super) routes: Arc<Routes<R>>,
     pub(super) log: LogStore<R>,
     addresses: Arc<AddressBook>,
     replaced: Arc<ReplacedIds<R::Instant>>,
     stalled_ms: Arc<AtomicU32>,
-    /// Snapshots pause while `stalled_ms` is at least this.
-    late_ms: u32,
-    /// The last used address and the connection to it.
-    connection: Option<(String, Arc<dyn PeerService>)>,
+    connections: Connections,
     votes: Arc<Connections>,
     /// Number of consecutive attempts to open a stream that failed.
     pub(super) failures: u32,
@@ -173,25 +152,23 @@ impl<R: AsyncRuntime> PeerLink<R> {
     }
 
     /// Returns a connection to the peer's current address.
-    pub(super) fn service(&mut self) -> Arc<dyn PeerService> {
-        let address = self.address();
-        if let Some((last_address, service)) = &self.connection
-            && *last_address == address
-        {
-            return Arc::clone(service);
-        }
-        let service = self.transport.reach(&address, self.lane, self.timeout);
-        self.connection = Some((address, Arc::clone(&service)));
-        service
+    pub(super) fn service(&self) -> Arc<dyn PeerService> {
+        self.service_from(&self.connections)
     }
 
     /// Returns a connection that outlives this link. openraft creates a link for each vote, and a handshake can
     /// take longer than its timeout.
     fn service_for_votes(&self) -> Arc<dyn PeerService> {
+        self.service_from(&self.votes)
+    }
+
+    fn service_from(&self, connections: &Connections) -> Arc<dyn PeerService> {
         let address = self.address();
-        self.votes.get_or_connect(&address, || {
-            self.transport.reach(&address, self.lane, self.timeout)
-        })
+        connections.get_or_connect(&address, self.timeouts.connection(&address, self.lane))
+    }
+
+    fn vote_timeout(&self) -> Duration {
+        self.timeouts.vote(&self.address())
     }
 
     /// Sends heartbeats. Each waits for the answer to the previous one.
@@ -218,10 +195,19 @@ impl<R: AsyncRuntime> PeerLink<R> {
         let service = self.service();
         let request = wire::append_request::<R>(self.routes.route_to(self.target), request);
         let request = request.map_err(|error| PeerError::Malformed(error.to_string()))?;
-        let reply = self.heartbeats.send(&service, request).await;
+        let timeout = self.timeouts.heartbeat(&self.address());
+        let reply = within::<R, _>(timeout, self.heartbeats.send(&service, request)).await;
         self.record(&reply);
         reply
     }
+}
+
+async fn within<R: AsyncRuntime, T>(
+    timeout: Duration,
+    reply: impl Future<Output = Result<T, PeerError>> + Send,
+) -> Result<T, PeerError> {
+    let reply = R::timeout(timeout, reply).await;
+    reply.unwrap_or_else(|_| Err(PeerError::Broken("no answer in time".to_owned())))
 }
 
 /// Converts an error to openraft's type.
@@ -282,7 +268,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<RaftTypes<R>> for PeerLink<R> {
         _option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes<R>>, RPCError<RaftTypes<R>>> {
         let message = wire::vote_request::<R>(self.routes.route_to(self.target), &request);
-        let reply = self.service_for_votes().vote(message).await;
+        let reply = within::<R, _>(self.vote_timeout(), self.service_for_votes().vote(message)).await;
         reply
             .and_then(|reply| wire::vote_reply_from::<R>(&reply))
             .map_err(rpc_error::<R>)
@@ -294,7 +280,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<RaftTypes<R>> for PeerLink<R> {
         _option: RPCOption,
     ) -> Result<VoteResponse<RaftTypes<R>>, RPCError<RaftTypes<R>>> {
         let message = wire::vote_request::<R>(self.routes.route_to(self.target), &request);
-        let reply = self.service_for_votes().pre_vote(message).await;
+        let reply = within::<R, _>(self.vote_timeout(), self.service_for_votes().pre_vote(message)).await;
         reply
             .and_then(|reply| wire::vote_reply_from::<R>(&reply))
             .map_err(rpc_error::<R>)
@@ -321,7 +307,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<RaftTypes<R>> for PeerLink<R> {
             vote,
             snapshot: &snapshot,
             stalled_ms: &self.stalled_ms,
-            late_ms: self.late_ms,
+            late_ms: u32::try_from(self.timeouts.election().1.as_millis() / 2).unwrap_or(u32::MAX),
         };
         let (replica, index) = (&self.peer.name, snapshot.meta.last_log_id.map(|last| last.index));
         tracing::info!(
@@ -350,7 +336,11 @@ impl<R: AsyncRuntime> RaftNetworkV2<RaftTypes<R>> for PeerLink<R> {
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<RaftTypes<R>>, RPCError<RaftTypes<R>>> {
         let message = wire::transfer_request::<R>(self.routes.route_to(self.target), &request);
-        let reply = self.service_for_votes().transfer_leader(message).await;
+        let reply = within::<R, _>(
+            self.vote_timeout(),
+            self.service_for_votes().transfer_leader(message),
+        )
+        .await;
         reply
             .and_then(|reply| wire::transfer_reply_from::<R>(reply, &request))
             .map_err(rpc_error::<R>)

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use itertools::Itertools;
-use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_proto::peer::{Compaction, GreetReply, GreetRequest, Replica};
@@ -54,8 +54,9 @@ pub(in crate::engine) fn describe(
 pub(super) async fn greet<R: AsyncRuntime>(
     service: &dyn PeerService,
     request: GreetRequest,
+    timeout: Duration,
 ) -> Result<(Replica, GreetReply), String> {
-    let reply = R::timeout(GREET_TIMEOUT, service.greet(request)).await;
+    let reply = R::timeout(timeout, service.greet(request)).await;
     let reply = reply
         .map_err(|_| "no answer in time".to_owned())?
         .map_err(|error| error.to_string())?;
@@ -140,11 +141,16 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     pub(super) async fn discover_peers(&self) -> DiscoveredPeers {
         let (addresses, mut unreachable) = self.peer_addresses().await;
         let requests = addresses.into_iter().map(async |address| {
+            // Members measure each other all the time.
+            if !self.is_recovered() {
+                self.probe(address.clone());
+            }
+            let timeout = self.timeouts.extend_for(&address, GREET_TIMEOUT);
             let service = self.connection_to(&address);
             let request = GreetRequest {
                 sender: Some(self.describe_self()),
             };
-            (address, greet::<R>(&*service, request).await)
+            (address, greet::<R>(&*service, request, timeout).await)
         });
         let mut replicas: Vec<(Replica, GreetReply)> = Vec::new();
         let mut silent = Vec::new();
@@ -196,14 +202,10 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     /// resolved.
     async fn peer_addresses(&self) -> (BTreeSet<String>, Vec<String>) {
         let (mut addresses, unreachable) = resolve_peers::<R>(&*self.transport, &self.formation.peers).await;
-        let members = self.raft.server_metrics();
-        let members = members.borrow_watched();
-        let members = members.membership_config.membership();
-        let others = members.nodes().filter(|(id, _)| **id != self.raft_id);
-        addresses.extend(others.map(|(id, peer)| self.addresses.find(*id, &peer.address)));
+        addresses.extend(self.other_members().into_iter().map(|(_, address)| address));
         addresses.remove("");
         // An empty replica still tries its own address: if a member answers there, it must not form a second cluster.
-        if members.get_node(&self.raft_id).is_some() {
+        if self.has_membership() {
             addresses.remove(&self.peer.address);
         }
         (addresses, unreachable)

@@ -5,6 +5,7 @@
 //! others wait: two parts that each formed a cluster would lose the data of one of them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::error::{InitializeError, RaftError};
@@ -222,7 +223,11 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             to: other.raft_id,
         };
         let service = self.connection_to(&other.address);
-        let reply = R::timeout(GREET_TIMEOUT, service.form(request)).await;
+        let reply = R::timeout(
+            self.timeouts.extend_for(&other.address, GREET_TIMEOUT),
+            service.form(request),
+        )
+        .await;
         let FormReply { outcome } = reply
             .map_err(|_| "no answer in time".to_owned())?
             .map_err(|error| error.to_string())?;
@@ -279,7 +284,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             let elected = self.raft.trigger().elect(false).await;
             elected.map_err(|fatal| StartError::Raft(fatal.to_string()))?;
         }
-        self.raft.runtime_config().elect(true);
+        self.may_campaign.store(true, Ordering::Relaxed);
         self.join_status.clear();
         Ok(())
     }

@@ -93,7 +93,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                 }
             }
         };
-        match R::timeout(within.min(TRANSFER_TIMEOUT), new_leader).await {
+        match R::timeout(within.min(self.timeouts.extend(TRANSFER_TIMEOUT)), new_leader).await {
             Ok(leader) => {
                 let members = self.members();
                 let leader = members.find(leader).map(|member| member.peer.name.clone());

@@ -8,12 +8,15 @@ use openraft::Instant;
 use parking_lot::Mutex;
 use zephyrfs_proto::peer::{DescribeReply, MemberReport};
 
+use crate::peers::Timeouts;
+
 /// A report expires after this.
 const MAX_REPORT_AGE: Duration = Duration::from_secs(3);
 
 /// The last report of the leader.
 #[derive(Debug)]
 pub(in crate::engine) struct MemberReports<I> {
+    timeouts: Arc<Timeouts>,
     latest: Mutex<Option<LeaderReport<I>>>,
     /// Whether the last leader that has told could commit. It outlasts elections, which free no disk.
     had_quorum: Mutex<Option<bool>>,
@@ -29,16 +32,15 @@ struct LeaderReport<I> {
     of_service: Arc<[u8]>,
 }
 
-impl<I> Default for MemberReports<I> {
-    fn default() -> Self {
+impl<I: Instant> MemberReports<I> {
+    pub(in crate::engine) fn new(timeouts: Arc<Timeouts>) -> Self {
         Self {
+            timeouts,
             latest: Mutex::new(None),
             had_quorum: Mutex::new(None),
         }
     }
-}
 
-impl<I: Instant> MemberReports<I> {
     /// Returns whether a member was reachable for the leader, and its lag. `None` if there is no recent report.
     pub(in crate::engine) fn find(&self, raft_id: u64) -> Option<(bool, u64)> {
         self.read(|latest| latest.members.get(&raft_id).copied())
@@ -66,7 +68,8 @@ impl<I: Instant> MemberReports<I> {
 
     fn read<T>(&self, read: impl FnOnce(&LeaderReport<I>) -> Option<T>) -> Option<T> {
         let latest = self.latest.lock();
-        let is_recent = |latest: &&LeaderReport<I>| latest.received.elapsed() < MAX_REPORT_AGE;
+        let is_recent =
+            |latest: &&LeaderReport<I>| latest.received.elapsed() < self.timeouts.extend(MAX_REPORT_AGE);
         latest.as_ref().filter(is_recent).and_then(read)
     }
 

@@ -102,7 +102,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     pub(in crate::engine) fn members(&self) -> Members {
         // Clone immediately: the Raft task blocks while the original is borrowed.
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let contact_timeout = self.timing.election.1 * 2;
+        let contact_timeout = self.timeouts.extend(self.timing.election.1) * 2;
         let leads = metrics.state == ServerState::Leader;
         let membership = metrics.membership_config.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();
@@ -183,6 +183,12 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         change: ChangeMembers<u64, Peer>,
         decided_on: &Members,
     ) -> Result<(), ClusterError> {
+        if !self.has_quorum() {
+            return Err(ClusterError::Refused {
+                reason: "the membership was not changed: this replica does not lead a majority; try again"
+                    .to_owned(),
+            });
+        }
         let condition = Precondition::LastMembershipLogId {
             last_membership_log_id: decided_on.log_id.map(crate::log::log_id_from_record::<R>),
         };
@@ -213,7 +219,11 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             route: Some(self.routes.route_to(leader)),
         };
         let service = self.connection_to(address);
-        let asked = R::timeout(GREET_TIMEOUT, service.describe(request)).await;
+        let asked = R::timeout(
+            self.timeouts.extend_for(address, GREET_TIMEOUT),
+            service.describe(request),
+        )
+        .await;
         self.leader_contact.record_request(match &asked {
             Ok(Err(error @ (PeerError::Unreachable(_) | PeerError::Broken(_)))) => Err(error.to_string()),
             Ok(Ok(_) | Err(_)) => Ok(()),
@@ -248,7 +258,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         if !members.leads {
             return DescribeReply::default();
         }
-        let lacks_quorum = self.stalls.is_lasting()
+        let lacks_quorum = self.stalls.is_lasting(&self.timeouts)
             || members.lack_space()
             || members.can_tell_unreachable() && !Members::have_quorum(members.voters());
         self.member_reports.record_quorum(!lacks_quorum);

@@ -48,7 +48,7 @@ impl Formation {
     }
 }
 
-/// Timeout for a request to a peer about its identity or state.
+/// Timeout for a request to a peer about its identity or state, on a LAN.
 const GREET_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Timeout for committing a membership change.

@@ -12,7 +12,7 @@ use zephyrfs_proto::peer::{GreetReply, GreetRequest, ReadIndexRequest, Replica, 
 use super::GREET_TIMEOUT;
 use super::discovery::{greet, resolve_peers};
 use crate::engine::{Options, StartError};
-use crate::peers::{ConnectionPurpose, Transport};
+use crate::peers::{ConnectionPurpose, MAX_MEASURED, Transport};
 use crate::state::MembershipRecord;
 
 /// Give up on finding a leader after this. The other replicas may be starting too.
@@ -60,9 +60,13 @@ impl FormerPeers {
     }
 
     /// Returns the answers of the members of the cluster.
-    async fn greet_all<R: AsyncRuntime>(&self, transport: &dyn Transport) -> Vec<(Replica, GreetReply)> {
+    async fn greet_all<R: AsyncRuntime>(
+        &self,
+        transport: &dyn Transport,
+        timeout: Duration,
+    ) -> Vec<(Replica, GreetReply)> {
         let requests = self.addresses.iter().map(async |address| {
-            let service = transport.reach(address, ConnectionPurpose::Requests, GREET_TIMEOUT);
+            let service = transport.reach(address, ConnectionPurpose::Requests, timeout);
             let request = GreetRequest {
                 // Without its address, which the others would use even if this turns out to be a copy.
                 sender: (self.own.raft_id != 0).then(|| Replica {
@@ -70,7 +74,7 @@ impl FormerPeers {
                     ..self.own.clone()
                 }),
             };
-            greet::<R>(&*service, request).await
+            greet::<R>(&*service, request, timeout).await
         });
         let mut replies = requests.collect::<FuturesUnordered<_>>();
         let mut answers: Vec<(Replica, GreetReply)> = Vec::new();
@@ -97,7 +101,7 @@ impl FormerPeers {
         transport: &dyn Transport,
         membership_index: u64,
     ) -> Result<u64, StartError> {
-        let answers = self.greet_all::<R>(transport).await;
+        let answers = self.greet_all::<R>(transport, GREET_TIMEOUT).await;
         let same = answers
             .iter()
             .find(|(replica, _)| replica.raft_id == self.own.raft_id && replica.address != self.own.address);
@@ -124,26 +128,34 @@ impl FormerPeers {
     /// Waits until another replica leads the cluster and reaches a majority without this one. Returns false if none does.
     pub(in crate::engine) async fn has_leader<R: AsyncRuntime>(&self, transport: &dyn Transport) -> bool {
         let search = async {
+            let mut timeout = GREET_TIMEOUT;
             loop {
-                let answers = self.greet_all::<R>(transport).await;
+                let answers = self.greet_all::<R>(transport, timeout).await;
                 for (replica, reply) in answers {
                     let is_leader = reply.leader_address == replica.address;
                     if is_leader
                         && replica.raft_id != self.own.raft_id
-                        && self.has_majority::<R>(transport, &replica).await
+                        && self.has_majority::<R>(transport, &replica, timeout).await
                     {
                         return;
                     }
                 }
                 R::sleep(SEARCH_INTERVAL).await;
+                // No round trips are measured yet.
+                timeout = (timeout * 2).min(MAX_MEASURED);
             }
         };
         R::timeout(LEADER_TIMEOUT, search).await.is_ok()
     }
 
     /// Returns true if a leader reaches a majority. A leader without one keeps its role for a while.
-    async fn has_majority<R: AsyncRuntime>(&self, transport: &dyn Transport, leader: &Replica) -> bool {
-        let service = transport.reach(&leader.address, ConnectionPurpose::Requests, GREET_TIMEOUT);
+    async fn has_majority<R: AsyncRuntime>(
+        &self,
+        transport: &dyn Transport,
+        leader: &Replica,
+        timeout: Duration,
+    ) -> bool {
+        let service = transport.reach(&leader.address, ConnectionPurpose::Requests, timeout);
         let request = ReadIndexRequest {
             route: Some(Route {
                 cluster_id: self.cluster_id.clone(),
@@ -151,7 +163,7 @@ impl FormerPeers {
                 to: leader.raft_id,
             }),
         };
-        let reply = R::timeout(GREET_TIMEOUT, service.read_index(request)).await;
+        let reply = R::timeout(timeout, service.read_index(request)).await;
         let outcome = reply.ok().and_then(Result::ok).and_then(|reply| reply.outcome);
         matches!(outcome, Some(Outcome::Index(_)))
     }

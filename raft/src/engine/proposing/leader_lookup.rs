@@ -24,12 +24,12 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         })
     }
 
-    /// Returns true if a majority has acknowledged this leader within an election timeout. Otherwise the Raft task
-    /// accepts no commands, and a command that is not even passed to it certainly has no effect.
+    /// Returns true if a majority has acknowledged this leader within an election timeout. Otherwise it gets no
+    /// commands, because a command that is not passed to the Raft task certainly has no effect.
     pub(in crate::engine) fn has_quorum(&self) -> bool {
         let metrics = self.raft.data_metrics();
         let acknowledged = metrics.borrow_watched().last_quorum_acked;
-        acknowledged.is_some_and(|at| at.elapsed() < self.timing.election.1) || self.voters() == 1
+        acknowledged.is_some_and(|at| at.elapsed() < self.timeouts.election().1) || self.voters() == 1
     }
 
     /// Number of voters of the cluster.

@@ -30,7 +30,6 @@ use outcome::ProposalOutcome;
 use send_state::SendState;
 
 use super::RaftEngine;
-use super::leader_outage::MAX_LEADER_WAIT;
 use crate::recent::{Decision, Lookup};
 use crate::responder::CommandResponder;
 use crate::timeline::{ReportOnDrop, Timeline};
@@ -100,7 +99,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             // Only a later leader can tell whether a command without an idempotency key took effect.
             let after = outgoing.lost_term.filter(|_| !outgoing.has_idempotency_key);
             let waiting = self.log.meter().stage(Stage::LeaderWait);
-            let Some(leader) = self.wait_for_leader(after, MAX_LEADER_WAIT).await else {
+            let Some(leader) = self.wait_for_leader(after, self.max_leader_wait()).await else {
                 return Err(leader_timeout(lost));
             };
             drop(waiting);
@@ -269,6 +268,9 @@ impl<R: AsyncRuntime> RaftEngine<R> {
 
     /// Appends an entry to the log, only as the leader of `term`.
     async fn append(&self, data: LogData, term: u64, permit: Arc<OwnedSemaphorePermit>) -> ProposalOutcome {
+        if !self.has_quorum() {
+            return ProposalOutcome::NotAccepted;
+        }
         let timeline = Timeline::start(self.log.meter(), self.voters() == 1);
         let data = data.measured_by(&timeline);
         let (responder, result) = CommandResponder::new(permit, Arc::clone(&timeline));

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use futures::channel::{mpsc, oneshot};
 use futures::{SinkExt, StreamExt};
@@ -22,7 +21,7 @@ use super::leader_stages::to_stages;
 use super::outcome::{ProposalOutcome, decode_decision};
 use super::send_state::SendState;
 use crate::meter::Meter;
-use crate::peers::{ConnectionPurpose, PeerError, Routes, Transport, retry_delay};
+use crate::peers::{ConnectionPurpose, PeerError, Routes, Timeouts, Transport, retry_delay};
 
 /// Maximum number of queued commands. Further proposers wait.
 const MAX_QUEUED: usize = 256;
@@ -40,7 +39,7 @@ pub(super) struct OutboundCommand {
 pub(in crate::engine) struct Forwarder<R: AsyncRuntime> {
     transport: Arc<dyn Transport>,
     routes: Arc<Routes<R>>,
-    timeout: Duration,
+    timeouts: Arc<Timeouts>,
     stream: Mutex<Option<LeaderStream>>,
 }
 
@@ -90,12 +89,12 @@ impl<R: AsyncRuntime> Forwarder<R> {
     pub(in crate::engine) fn new(
         transport: Arc<dyn Transport>,
         routes: Arc<Routes<R>>,
-        timeout: Duration,
+        timeouts: Arc<Timeouts>,
     ) -> Self {
         Self {
             transport,
             routes,
-            timeout,
+            timeouts,
             stream: Mutex::new(None),
         }
     }
@@ -150,10 +149,13 @@ impl<R: AsyncRuntime> Forwarder<R> {
             is_open: Arc::clone(&is_open),
             failures,
         });
+        let timeout = self
+            .timeouts
+            .connection(&leader.address, ConnectionPurpose::Requests);
         let service = self
             .transport
-            .reach(&leader.address, ConnectionPurpose::Requests, self.timeout);
-        let (routes, leader, timeout) = (Arc::clone(&self.routes), leader.clone(), self.timeout);
+            .reach(&leader.address, ConnectionPurpose::Requests, timeout);
+        let (routes, leader) = (Arc::clone(&self.routes), leader.clone());
         let mut own_queue = queue.clone();
         drop(R::spawn(async move {
             let unanswered = SharedUnanswered::default();

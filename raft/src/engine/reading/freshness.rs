@@ -13,7 +13,6 @@ use zephyrfs_trace::Stage;
 
 use super::ReadRound;
 use crate::engine::RaftEngine;
-use crate::engine::leader_outage::MAX_LEADER_WAIT;
 use crate::engine::proposing::no_leader;
 use crate::peers::{ConnectionPurpose, retry_delay};
 
@@ -126,7 +125,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                 }
             }
         };
-        R::timeout(MAX_LEADER_WAIT, until_one_succeeds)
+        R::timeout(self.max_leader_wait(), until_one_succeeds)
             .await
             .unwrap_or_else(|_| Err(no_leader()))
     }
@@ -142,10 +141,12 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             route: Some(self.routes.route_to(leader.id)),
         };
         let unavailable = |reason: String| EngineError::Unavailable { reason };
-        let asked = R::timeout(self.round_timeout(), service.read_index(request)).await;
-        let ReadIndexReply { outcome } = asked
-            .map_err(|_| unavailable("the leader did not answer in time".to_owned()))?
-            .map_err(|error| unavailable(error.to_string()))?;
+        // Rounds run one at a time, so one that waits for a replaced leader would hold up all reads.
+        let replaced = self.wait_for_leader(Some(leader.term), self.round_timeout());
+        let Select2::First(reply) = R::select2(service.read_index(request), replaced).await else {
+            return Err(unavailable("the leader did not answer in time".to_owned()));
+        };
+        let ReadIndexReply { outcome } = reply.map_err(|error| unavailable(error.to_string()))?;
         match outcome {
             Some(read_index_reply::Outcome::Index(index)) => Ok(index),
             Some(read_index_reply::Outcome::Unavailable(reason)) => Err(unavailable(reason)),
@@ -191,7 +192,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
 
     /// A leader that does not answer for two election timeouts has probably been replaced.
     fn round_timeout(&self) -> Duration {
-        self.timing.election.1 * 2
+        self.timeouts.extend(self.timing.election.1) * 2
     }
 
     /// Returns a connection for requests to a replica.
@@ -199,12 +200,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         &self,
         address: &str,
     ) -> std::sync::Arc<dyn crate::peers::PeerService> {
-        self.connections.get_or_connect(address, || {
-            self.transport.reach(
-                address,
-                ConnectionPurpose::Requests,
-                self.timing.request_timeout(),
-            )
-        })
+        let timeout = self.timeouts.connection(address, ConnectionPurpose::Requests);
+        self.connections.get_or_connect(address, timeout)
     }
 }

@@ -122,7 +122,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     }
 
     fn stall_timeout(&self) -> Duration {
-        self.timing.election.1 * 2
+        self.timeouts.election().1 * 2
     }
 
     /// Updates and logs how long this leader has been unable to commit.
@@ -198,7 +198,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                 // A lost report is repeated while the stall lasts.
                 drop(
                     R::timeout(
-                        REPORT_TTL / 2,
+                        engine.timeouts.extend_for(&address, REPORT_TTL / 2),
                         engine.connection_to(&address).report_stall(report),
                     )
                     .await,

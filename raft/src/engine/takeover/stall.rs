@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use zephyrfs_proto::peer::Ballot;
 
 use super::forwards::PendingForwards;
-use crate::peers::LASTING_STALL;
+use crate::peers::{LASTING_STALL, Timeouts};
 
 /// Bounds memory. The oldest sample is the one that counts.
 const MAX_SAMPLES: usize = 100;
@@ -71,8 +71,8 @@ impl<I: Instant> Stalls<I> {
     }
 
     /// Returns true if this leader has been unable to commit for so long that clients should not wait for it.
-    pub(in crate::engine) fn is_lasting(&self) -> bool {
-        self.own() >= LASTING_STALL
+    pub(in crate::engine) fn is_lasting(&self, timeouts: &Timeouts) -> bool {
+        self.own() >= timeouts.extend(LASTING_STALL)
     }
 
     pub(super) fn own(&self) -> Duration {

@@ -45,7 +45,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         }
         let count = match &monitor.attempts {
             Some(attempts) if attempts.term == term => {
-                let delay = self.timing.election.1 * 2_u32.pow(attempts.count.min(MAX_DOUBLINGS));
+                let delay = self.timeouts.election().1 * 2_u32.pow(attempts.count.min(MAX_DOUBLINGS));
                 if attempts.last.elapsed() < delay {
                     return;
                 }

@@ -21,6 +21,7 @@ mod safety_checker;
 mod simulation;
 mod slow_disk;
 mod slow_leader;
+mod slow_lines;
 mod stages;
 mod uplinks;
 mod versions;

@@ -49,6 +49,8 @@ struct Inner {
     /// Addresses by DNS name.
     names: BTreeMap<String, Vec<String>>,
     uplinks: Uplinks,
+    /// Added to the delay of every message.
+    latency: Duration,
 }
 
 /// A process that listens at an address.
@@ -70,6 +72,7 @@ impl Network {
             former_addresses: BTreeMap::new(),
             names: BTreeMap::new(),
             uplinks: Uplinks::default(),
+            latency: Duration::ZERO,
         })))
     }
 
@@ -174,15 +177,20 @@ impl Network {
             || inner.cuts.contains(&(from.to_owned(), to.to_owned()))
     }
 
+    /// Makes the round trips between all hosts this much longer.
+    pub(super) fn set_round_trip(&self, round_trip: Duration) {
+        self.inner().latency = round_trip / 2;
+    }
+
     /// Random latency: usually about a millisecond, occasionally much longer.
     pub(super) fn delay(&self) -> Duration {
-        let random = &mut self.inner().random;
+        let Inner { random, latency, .. } = &mut *self.inner();
         let micros = if random.random_bool(0.01) {
             random.random_range(5_000..60_000)
         } else {
             random.random_range(50..2_000)
         };
-        Duration::from_micros(micros)
+        *latency + Duration::from_micros(micros)
     }
 
     /// Waits until a message arrives that is due at `at`, or later if the link is broken.

@@ -1,8 +1,8 @@
-//! Durations of the steps of a write in the embedded engine.
+//! Durations of the steps of a write in the embedded engine, and its election timeout.
 
 use std::time::Duration;
 
-use prometheus::{Histogram, HistogramOpts, HistogramVec};
+use prometheus::{Gauge, Histogram, HistogramOpts, HistogramVec};
 
 use super::declare::{Declarations, Group};
 
@@ -19,6 +19,7 @@ pub struct WriteStages {
     commit: Histogram,
     apply: Histogram,
     state_commit: Histogram,
+    election_timeout: Gauge,
 }
 
 fn options(name: &str, help: &str) -> HistogramOpts {
@@ -53,6 +54,10 @@ impl Group for WriteStages {
                 "coordinator_state_commit_duration_seconds",
                 "Time in seconds to write the changes of the state to disk. This happens in the background.",
             )?,
+            election_timeout: declare.add(Gauge::new(
+                "coordinator_election_timeout_seconds",
+                "Maximum election timeout in effect at this replica, configured or derived from measured round trips.",
+            )?)?,
         })
     }
 }
@@ -78,6 +83,11 @@ impl WriteStages {
     /// Records that a log entry was applied.
     pub fn applied(&self, took: Duration) {
         self.apply.observe(took.as_secs_f64());
+    }
+
+    /// Sets the maximum election timeout in effect.
+    pub fn election_timeout(&self, timeout: Duration) {
+        self.election_timeout.set(timeout.as_secs_f64());
     }
 
     /// Records that the state was written to disk.

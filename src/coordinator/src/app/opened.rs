@@ -58,6 +58,10 @@ impl zephyrfs_raft::Observer for Observed<WriteStages> {
     fn state_committed(&self, took: Duration) {
         self.0.state_committed(took);
     }
+
+    fn election_timeout(&self, timeout: Duration) {
+        self.0.election_timeout(timeout);
+    }
 }
 
 /// An open engine.

@@ -223,9 +223,9 @@ section! {
         keep_entries: u64 = default("100000", count(0, BILLION)),
         /// interval between the leader's heartbeats
         heartbeat_interval: Duration = default("60ms", duration(ms(1), MINUTE)),
-        /// minimum of the random time that a replica waits before an election, in addition to `raft.election_timeout_max`; raise on slow disks or networks
+        /// minimum of the random time without a leader before an election; an elected leader gets up to 280 ms more
         election_timeout_min: Duration = default("180ms", duration(ms(2), MINUTE)),
-        /// time without a message from the leader after which a replica prepares an election, and maximum of the random time that it then waits
+        /// maximum of that time; both grow with the measured round trips, unless one differs from its default
         election_timeout_max: Duration = default("280ms", duration(ms(3), MINUTE)),
     }
 }

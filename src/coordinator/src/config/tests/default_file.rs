@@ -37,3 +37,12 @@ fn profiles_of_default_file_are_valid() {
         setup().yaml(DEFAULT_FILE).arg("--profile").arg(profile).config();
     }
 }
+
+#[test]
+fn default_election_timeouts_are_those_that_adapt() {
+    let raft = setup().config().raft;
+    assert_eq!(
+        (raft.election_timeout_min, raft.election_timeout_max),
+        zephyrfs_raft::DEFAULT_ELECTION
+    );
+}
