@@ -20,6 +20,9 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of round trips that are remembered for each peer.
 const SAMPLES: usize = 60;
 
+/// Silence after which the round trips of a peer are forgotten. A replica often gets slow before it fails.
+const FORGET_AFTER: Duration = Duration::from_secs(60);
+
 /// Round trips per election timeout. A new leader needs three to connect and send its first heartbeat.
 const ROUND_TRIPS: u32 = 5;
 
@@ -74,6 +77,14 @@ impl Line {
         }
     }
 
+    fn forget_if_silent(&mut self, now: Duration) {
+        if self.answered_at.is_some_and(|at| now >= at + FORGET_AFTER) {
+            self.round_trips.clear();
+            self.timeout = Duration::ZERO;
+            self.answered_at = None;
+        }
+    }
+
     fn answers(&self, now: Duration) -> bool {
         self.answered_at
             .is_some_and(|at| now < at + PROBE_INTERVAL * 2 + self.timeout)
@@ -122,6 +133,7 @@ impl Timeouts {
     pub(crate) fn update(&self, other_voters: &[String], now: Duration) {
         let mut lines = self.lines.lock();
         lines.retain(|_, line| now < line.probed_at + MAX_MEASURED * 2);
+        lines.values_mut().for_each(|line| line.forget_if_silent(now));
         if self.configured != DEFAULT_ELECTION {
             return;
         }
@@ -161,8 +173,11 @@ impl Timeouts {
 
     /// Timeout of a heartbeat. The next one is sent only afterwards, and must arrive before the peer starts an election.
     pub(crate) fn heartbeat(&self, address: &str) -> Duration {
-        self.heartbeat
-            .max(self.extend_for(address, self.configured.0) * 2 / 3)
+        let mut shortest_election = self.configured.0;
+        if self.configured == DEFAULT_ELECTION {
+            shortest_election += self.extension(address);
+        }
+        self.heartbeat.max(shortest_election * 2 / 3)
     }
 
     /// Connect and keepalive timeout of a connection.
@@ -194,18 +209,25 @@ mod tests {
         Duration::from_millis(millis)
     }
 
-    /// Maximum election timeout after these round trips to two other voters.
-    fn timeout_after(election: (Duration, Duration), round_trips: [&[u64]; 2]) -> Duration {
+    fn voters() -> [String; 2] {
+        ["b".to_owned(), "c".to_owned()]
+    }
+
+    /// Returns the timeouts after these round trips to two other voters.
+    fn measured(election: (Duration, Duration), round_trips: [&[u64]; 2]) -> Timeouts {
         let timeouts = Timeouts::new(ms(60), election);
-        let voters = ["b".to_owned(), "c".to_owned()];
-        for (voter, round_trips) in voters.iter().zip(round_trips) {
+        for (voter, round_trips) in voters().iter().zip(round_trips) {
             for millis in round_trips {
                 assert!(timeouts.begin_probe(voter, Duration::ZERO));
                 timeouts.end_probe(voter, Some(ms(*millis)), Duration::ZERO);
             }
         }
-        timeouts.update(&voters, Duration::ZERO);
-        timeouts.election().1
+        timeouts.update(&voters(), Duration::ZERO);
+        timeouts
+    }
+
+    fn timeout_after(election: (Duration, Duration), round_trips: [&[u64]; 2]) -> Duration {
+        measured(election, round_trips).election().1
     }
 
     #[test]
@@ -236,5 +258,21 @@ mod tests {
     #[test]
     fn configured_election_timeout_is_fixed() {
         assert_eq!(timeout_after((ms(200), ms(300)), [&[40, 40]; 2]), ms(300));
+    }
+
+    #[test]
+    fn heartbeats_keep_their_pace_if_the_election_timeout_is_fixed() {
+        let timeouts = measured((ms(300), ms(500)), [&[40, 40]; 2]);
+        assert_eq!(timeouts.heartbeat("b"), ms(200));
+    }
+
+    #[test]
+    fn delay_of_a_failed_peer_is_forgotten() {
+        let timeouts = measured(DEFAULT_ELECTION, [&[1, 1], &[2_000, 2_000]]);
+        assert!(timeouts.extend(ms(1_000)) > MAX_MEASURED);
+        assert!(timeouts.begin_probe("c", FORGET_AFTER));
+        timeouts.end_probe("c", None, FORGET_AFTER);
+        timeouts.update(&voters(), FORGET_AFTER);
+        assert_eq!(timeouts.extend(ms(1_000)), ms(1_000));
     }
 }

@@ -102,7 +102,6 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     pub(in crate::engine) fn members(&self) -> Members {
         // Clone immediately: the Raft task blocks while the original is borrowed.
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let contact_timeout = self.timeouts.extend(self.timing.election.1) * 2;
         let leads = metrics.state == ServerState::Leader;
         let membership = metrics.membership_config.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();
@@ -125,6 +124,8 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                 .heartbeat
                 .as_ref()
                 .and_then(|all| all.get(&id).copied().flatten());
+            let address = self.addresses.find(id, &peer.address);
+            let contact_timeout = self.timeouts.extend_for(&address, self.timing.election.1) * 2;
             MemberView {
                 id,
                 peer: peer.clone(),
@@ -153,7 +154,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             leader_for: self
                 .leadership_timer
                 .elapsed(leads.then_some(metrics.current_term)),
-            contact_timeout,
+            contact_timeout: self.timeouts.extend(self.timing.election.1) * 2,
             is_joint: membership.get_joint_config().len() > 1,
             all: all.collect(),
             log_id: metrics

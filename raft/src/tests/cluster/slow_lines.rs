@@ -81,7 +81,7 @@ fn cluster_forms_and_fails_over_with_long_round_trips() {
 
 #[test]
 fn failover_takes_one_election_timeout() {
-    for (election, limit) in [(DEFAULT_ELECTION, ms(700)), ((ms(1_000), ms(2_000)), ms(2_400))] {
+    for (election, limit) in [(DEFAULT_ELECTION, ms(700)), ((ms(1_000), ms(2_000)), ms(2_000))] {
         each_seed(0..1, |seed| async move {
             let (mut sim, _) = ready(seed, election, Duration::ZERO).await;
             let mut pauses = Vec::new();
@@ -96,7 +96,7 @@ fn failover_takes_one_election_timeout() {
             }
             // Votes are sometimes split.
             pauses.sort();
-            assert!(pauses[2] < limit, "{pauses:?}");
+            assert!(pauses[pauses.len() / 2] < limit, "{pauses:?}");
         });
     }
 }
