@@ -73,7 +73,9 @@ pub(crate) async fn serve_alone(args: &CommonArgs) -> Result<(), StartError> {
         false,
         None,
     )?;
-    let (proxy, registry, tasks) = (Arc::new(proxy), probes::new_registry()?, Tasks::default());
+    let proxy = Arc::new(proxy);
+    let registry = probes::new_registry()?;
+    let tasks = Tasks::default();
     if let Some(address) = args.metrics_listen {
         let listener =
             listen(Some(address.ip()), address.port()).map_err(|error| StartError::Listen(address, error))?;

@@ -35,7 +35,8 @@ impl Slots {
     }
 
     pub(crate) fn take(&self, address: IpAddr) -> Option<Slot> {
-        let (mut counts, network) = (self.0.lock(), network_of(address));
+        let mut counts = self.0.lock();
+        let network = network_of(address);
         if counts.held.get(&network).copied().unwrap_or(0) >= counts.free {
             return None;
         }
@@ -116,7 +117,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn connections_share_the_rate() {
-        let (rate, began) = (Rate::new(NonZeroU64::new(1_000).unwrap()), Instant::now());
+        let rate = Rate::new(NonZeroU64::new(1_000).unwrap());
+        let began = Instant::now();
         let transfer = async || {
             for _ in 0..10 {
                 rate.admit(500).await;

@@ -167,11 +167,9 @@ impl NodePort {
             return;
         }
         self.new_connections.note(ip);
-        let (port, relay, end) = (
-            Arc::clone(self),
-            Arc::clone(relay),
-            self.connections.lock().clone(),
-        );
+        let port = Arc::clone(self);
+        let relay = Arc::clone(relay);
+        let end = self.connections.lock().clone();
         tokio::spawn(async move {
             let key = rand::random();
             relay.metrics.connections.inc();
@@ -209,7 +207,8 @@ impl NodePort {
         };
         let mut node = in_time(calling).await?;
 
-        let ((from_client, to_client), (from_node, to_node)) = (stream.split(), node.split());
+        let (from_client, to_client) = stream.split();
+        let (from_node, to_node) = node.split();
         let requests = async {
             let ended = pass_on(from_client, to_node, &self.to_node, &relay.metrics.to_node).await;
             // The response may still be on its way, such as the refusal of an upload.

@@ -43,7 +43,8 @@ fn certificates() -> Certificates {
         std::fs::write(folder.path().join(name), text).unwrap();
         folder.path().join(name)
     };
-    let (ca, key) = (Authority::create("nodes", DAY).unwrap(), create_key().unwrap());
+    let ca = Authority::create("nodes", DAY).unwrap();
+    let key = create_key().unwrap();
     let ca = NodeAuthority::load(&write("ca", &ca.certificate), &write("ca-key", &ca.key), &[]).unwrap();
     let certificate = write("own", &ca.issue("ben", &public_key(&key).unwrap(), DAY).unwrap());
     Certificates::load(TlsFiles {

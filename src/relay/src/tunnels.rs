@@ -127,18 +127,21 @@ impl Tunnels {
 
 impl Shared {
     async fn keep(self: Arc<Self>, relay: String) {
-        let (mut port, mut pause) = (None, MIN_PAUSE);
+        let mut port = None;
+        let mut pause = MIN_PAUSE;
         let log_throttle = Throttle::new(LOG_INTERVAL);
         loop {
             let turn = self.turns.acquire().await;
             // The port stays registered while a tunnel is replaced at the first attempt.
             let error = loop {
-                let (began, chain) = (Instant::now(), self.identity.certificates.chain());
+                let began = Instant::now();
+                let chain = self.identity.certificates.chain();
                 let (stream, number) = match self.open(&relay, port, &chain).await {
                     Ok(opened) => opened,
                     Err(error) => break error,
                 };
-                (port, pause) = (Some(number), MIN_PAUSE);
+                port = Some(number);
+                pause = MIN_PAUSE;
                 self.set_state(&relay, Ok(number));
                 let Err(reason) = self.answer_calls(stream, &chain).await;
                 tracing::debug!(relay, %reason, "A tunnel has ended");

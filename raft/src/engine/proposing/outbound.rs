@@ -155,7 +155,8 @@ impl<R: AsyncRuntime> Forwarder<R> {
         let service = self
             .transport
             .reach(&leader.address, ConnectionPurpose::Requests, timeout);
-        let (routes, leader) = (Arc::clone(&self.routes), leader.clone());
+        let routes = Arc::clone(&self.routes);
+        let leader = leader.clone();
         let mut own_queue = queue.clone();
         drop(R::spawn(async move {
             let unanswered = SharedUnanswered::default();

@@ -181,7 +181,8 @@ fn replicas_without_hairpin_nat_form_restart_and_replace_a_disk() {
 #[test]
 fn silent_ip_address_is_ignored_only_if_it_is_the_replicas_own() {
     each_seed(0..1, |seed| async move {
-        let (own, other) = ("203.0.113.1:8092", "203.0.113.2:8092");
+        let own = "203.0.113.1:8092";
+        let other = "203.0.113.2:8092";
         let mut sim = Simulation::new(seed, 1);
         sim.set_peers(["replicas:8092"]);
         sim.network.set_name("replicas:8092", &[own, other]);

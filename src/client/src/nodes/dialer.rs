@@ -137,7 +137,8 @@ where
     loop {
         let mut pause = Duration::ZERO;
         if let Some(Entrant { url, head_start }) = waiting.next() {
-            let (began, opening) = (Instant::now(), open(url.clone()));
+            let began = Instant::now();
+            let opening = open(url.clone());
             running.push(async move { (opening.await, url, began) });
             pause = head_start;
         }
@@ -211,7 +212,8 @@ mod tests {
                 _ => Ok(url),
             }
         };
-        let (began, entrants) = (Instant::now(), dialer.0.lock().entrants(at_home));
+        let began = Instant::now();
+        let entrants = dialer.0.lock().entrants(at_home);
         let (_, url) = race(entrants, open).await.unwrap();
         assert_eq!(
             (url.as_str(), began.elapsed()),

@@ -79,7 +79,8 @@ impl Pool {
     fn new(dialer: Arc<Dialer>, connector: Connector, keeping: Keeping, delay: Arc<Mutex<Duration>>) -> Self {
         let connector = connector.with_ack_timeout(keeping.ack_timeout);
         let connect = service_fn(move |uri: Uri| {
-            let (dialer, connector) = (Arc::clone(&dialer), connector.clone());
+            let dialer = Arc::clone(&dialer);
+            let connector = connector.clone();
             let delay = *delay.lock();
             async move { dialer.connect(connector, &uri, delay).await.map(TokioIo::new) }.boxed()
         });

@@ -37,7 +37,8 @@ impl Nodes {
             value: details,
         } = self.node(node_id, context).await?;
         let row = &details.node;
-        let (mut routes, mut what_to_change) = (Vec::new(), None);
+        let mut routes = Vec::new();
+        let mut what_to_change = None;
         if row.kind().can_be_verified() {
             let nodes = self.placement.cached_node_map(deadline).await?;
             what_to_change = advice(row, nodes.sites().exposure(&details.id));

@@ -192,7 +192,8 @@ impl Reacher {
             interfaces: Interfaces::current(),
             replica_hosts: self.observer.replica_hosts(),
         };
-        (self.knows_routes, self.relays) = (seen.knows_routes, seen.relays);
+        self.knows_routes = seen.knows_routes;
+        self.relays = seen.relays;
         if self.relays.is_empty() {
             let hosts = self.place.replica_hosts.iter();
             self.relays = hosts.map(|host| format!("{host}:{DEFAULT_PORT}")).collect();

@@ -57,7 +57,8 @@ impl Observer {
     }
 
     pub(super) async fn observe(&mut self, before: &Place) -> Result<Observation, Status> {
-        let (links, began) = (self.links.get(), Instant::now());
+        let links = self.links.get();
+        let began = Instant::now();
         let request = wire::CheckAddressRequest::default();
         let seen = links
             .coordinators

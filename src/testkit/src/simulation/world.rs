@@ -197,7 +197,9 @@ impl Simulation {
     }
 
     fn launch(&mut self, number: usize) {
-        let (node, host, zone) = (&self.nodes[number], format!("n{number}"), self.zone_of(number));
+        let node = &self.nodes[number];
+        let host = format!("n{number}");
+        let zone = self.zone_of(number);
         let beat = self.policy().heartbeat_interval;
         if self.plan.is_foreign || matches!(node.origin, Kind::OldNode | Kind::FalseClaims) {
             let node = Arc::new(ForeignNode {
@@ -252,7 +254,8 @@ impl Simulation {
         )
         .unwrap();
         // The coordinator's check of the public address needs real TLS, so the network gives its result.
-        let (network, checked) = (Arc::clone(&self.network), host.clone());
+        let network = Arc::clone(&self.network);
+        let checked = host.clone();
         let checking = async move {
             loop {
                 let check = if network.is_behind_closed_router(&checked) {
