@@ -16,7 +16,7 @@ use tower::service_fn;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::following::{PART_BYTES, RECOVERING_METADATA};
 use zephyrfs_service::backups::Collector;
-use zephyrfs_tls::Acceptor;
+use zephyrfs_tls::{Acceptor, ClientInfo};
 
 use super::ServeError;
 use crate::connections::incoming;
@@ -55,9 +55,13 @@ async fn answer(
         status.metadata_mut().insert(RECOVERING_METADATA, 1.into());
         return Ok(status.into_http());
     }
+    let client = request.extensions().get::<ClientInfo>();
+    let ip = client
+        .and_then(|client| client.address)
+        .map(|address| address.ip());
     let receive = service_fn(move |request: Request<wire::ReturnBackupRequest>| {
         ready(Ok::<_, Status>(Response::new(
-            collector.receive(request.into_inner()),
+            collector.receive(request.into_inner(), ip),
         )))
     });
     let mut grpc = Grpc::new(ProstCodec::default()).max_decoding_message_size(MAX_MESSAGE_BYTES);

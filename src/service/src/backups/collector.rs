@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
+use std::net::IpAddr;
 use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ const MAX_NODES: usize = 20_000;
 const MAX_ID_BYTES: usize = 4_096;
 /// Time without a new part after which another node is asked. A node offers its backups about every ten seconds.
 const STALL_TIME: Duration = Duration::from_secs(45);
+/// Failed transfers of one backup. A caller with many addresses must not stall a recovery for ever.
+const MAX_FAILURES: usize = 100;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Receives the offers and the backups of nodes.
@@ -42,12 +45,18 @@ pub struct CallingNode {
     pub has_foreign_backups: bool,
 }
 
+/// Anyone can call under the id of a node, so the address belongs to the identity of a caller.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Sender {
+    node_id: String,
+    ip: Option<IpAddr>,
+}
+
 struct Transfer {
     label: BackupLabel,
-    /// The first of the candidates that calls.
-    sender: Option<String>,
-    /// Nodes that have offered the backup, and have not failed to send it.
-    candidates: BTreeSet<String>,
+    /// The first caller that offers the backup, and has not failed to send it.
+    sender: Option<Sender>,
+    failed_senders: BTreeSet<Sender>,
     file: File,
     received: u64,
     progressed: Instant,
@@ -69,8 +78,12 @@ impl Collector {
         self.nodes.lock().clone()
     }
 
-    /// Answers a node.
-    pub fn receive(&self, request: wire::ReturnBackupRequest) -> wire::ReturnBackupResponse {
+    /// Answers a node that calls from this address.
+    pub fn receive(
+        &self,
+        request: wire::ReturnBackupRequest,
+        ip: Option<IpAddr>,
+    ) -> wire::ReturnBackupResponse {
         let wire::ReturnBackupRequest {
             node_id,
             mut backups,
@@ -92,11 +105,12 @@ impl Collector {
             return wire::ReturnBackupResponse::default();
         }
         let node = nodes.entry(node_id.clone()).or_insert_with(|| CallingNode {
-            seen_at: Timestamp::from_millis(seen_time),
+            seen_at: Timestamp::EPOCH,
             backups: BTreeSet::new(),
             has_foreign_backups: authentic.len() < backups.len(),
         });
-        // Offers only accumulate, so that a stranger cannot withdraw that of a node.
+        // Claims only accumulate, so that a stranger cannot withdraw those of a node.
+        node.seen_at = node.seen_at.max(Timestamp::from_millis(seen_time));
         node.backups.extend(authentic.iter().cloned());
         while node.backups.len() > MAX_REPORTED {
             node.backups.pop_first();
@@ -107,8 +121,9 @@ impl Collector {
         let offered = transfer
             .as_mut()
             .filter(|transfer| authentic.contains(&transfer.label));
+        let caller = Sender { node_id, ip };
         wire::ReturnBackupResponse {
-            wanted: offered.and_then(|transfer| transfer.continue_with(&node_id, part.as_ref(), &content)),
+            wanted: offered.and_then(|transfer| transfer.continue_with(&caller, part.as_ref(), &content)),
         }
     }
 
@@ -117,17 +132,12 @@ impl Collector {
     /// # Errors
     /// Those of the file.
     pub async fn fetch(&self, label: &BackupLabel, file: &File) -> io::Result<bool> {
-        // The set is fixed, so that a caller cannot stall for ever under new ids.
-        let offering = self
-            .nodes()
-            .into_iter()
-            .filter(|(_, node)| node.backups.contains(label));
-        let mut candidates: BTreeSet<_> = offering.map(|(id, _)| id).collect();
-        while !candidates.is_empty() {
+        let mut failed_senders = BTreeSet::new();
+        while failed_senders.len() < MAX_FAILURES {
             *self.transfer.lock() = Some(Transfer {
                 label: label.clone(),
                 sender: None,
-                candidates: candidates.clone(),
+                failed_senders: failed_senders.clone(),
                 file: file.try_clone()?,
                 received: 0,
                 progressed: Instant::now(),
@@ -143,7 +153,7 @@ impl Collector {
             let Some(sender) = ended.sender else {
                 return Ok(false);
             };
-            candidates.remove(&sender);
+            failed_senders.insert(sender);
         }
         Ok(false)
     }
@@ -173,11 +183,12 @@ impl Transfer {
     /// Takes a part from a node, and returns the next one that this node should send.
     fn continue_with(
         &mut self,
-        node: &str,
+        caller: &Sender,
         part: Option<&wire::FetchBackupRequest>,
         content: &[u8],
     ) -> Option<wire::FetchBackupRequest> {
-        if !self.candidates.contains(node) || self.sender.get_or_insert_with(|| node.to_owned()) != node {
+        if self.failed_senders.contains(caller) || self.sender.get_or_insert_with(|| caller.clone()) != caller
+        {
             return None;
         }
         if part == Some(&self.next_part()?) && content.len() == self.label.part_length(self.received) {
@@ -200,14 +211,17 @@ mod tests {
     use crate::backups::sealed::inspect;
     use crate::backups::sealed::tests::{key, sealed};
 
-    /// Offers a backup, and sends the parts of `bytes` that exist.
-    fn call(collector: &Collector, node: &str, label: &BackupLabel, bytes: &[u8]) {
+    /// Offers a backup, and sends the parts of `bytes` that exist. All callers claim to be the same node.
+    fn call(collector: &Collector, host: u8, label: &BackupLabel, bytes: &[u8]) {
         let mut request = wire::ReturnBackupRequest {
-            node_id: node.to_owned(),
+            node_id: "ben".to_owned(),
             backups: vec![label.to_string()],
             ..Default::default()
         };
-        while let Some(part) = collector.receive(request.clone()).wanted {
+        while let Some(part) = collector
+            .receive(request.clone(), Some([203, 0, 113, host].into()))
+            .wanted
+        {
             let start = part.offset as usize;
             let Some(content) = bytes.get(start..start + label.part_length(part.offset)) else {
                 return;
@@ -218,22 +232,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn backup_comes_from_an_honest_node_after_others_have_lied_or_stalled() {
+    async fn backup_comes_from_an_honest_node_after_others_have_lied_or_stalled_under_its_id() {
         let key = key();
         let (label, bytes) = sealed(&key, 150);
         let wrong = vec![7; bytes.len()];
-        let senders = [
-            ("lying", &wrong[..]),
-            ("stalling", &bytes[..70_000]),
-            ("honest", &bytes),
-        ];
+        let senders = [(1, &wrong[..]), (2, &bytes[..70_000]), (3, &bytes)];
         for (count, is_expected) in [(2, false), (3, true)] {
             let collector = Collector::new(key.clone());
             let file = tempfile::tempfile().unwrap();
             let calling = async {
                 loop {
-                    for (node, content) in &senders[..count] {
-                        call(&collector, node, &label, content);
+                    for (host, content) in &senders[..count] {
+                        call(&collector, *host, &label, content);
                     }
                     tokio::time::sleep(Duration::from_secs(10)).await;
                 }

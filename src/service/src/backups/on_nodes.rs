@@ -34,7 +34,9 @@ use crate::base::{Base, ServiceError, Settings};
 use crate::placement::Placer;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause after a failure. It grows with the time that the attempt took.
+/// The pause after an attempt is this many times as long as the attempt. A node can make itself due again at any time.
+const PAUSE_FACTOR: u32 = 10;
+/// Further pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// A backup that no node has read for this long is deleted, unless it can still be offered.
 const IDLE_TIME: Duration = Duration::from_mins(10);
@@ -245,9 +247,10 @@ impl NodeBackups {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "Cannot prepare a backup for the storage nodes; trying again");
-                    sleep(RETRY_DELAY + clock::since(began) * 10).await;
+                    sleep(RETRY_DELAY).await;
                 }
             }
+            sleep(clock::since(began) * PAUSE_FACTOR).await;
         }
     }
 

@@ -267,7 +267,7 @@ pub(super) mod tests {
     use zephyrfs_core::units::{AppliedIndex, Timestamp};
     use zephyrfs_proto::following::BackupLabel;
 
-    use super::{Header, Sealer, authentic, inspect, label};
+    use super::{GzDecoder, Header, Sealer, authentic, inspect, label};
     use crate::dump_file::DumpWriter;
 
     pub(in crate::backups) fn key() -> EncryptionKey {
@@ -328,6 +328,17 @@ pub(super) mod tests {
         }
         let error = inspect(&file_with(&bytes), "test", &self::key()).unwrap_err();
         assert!(error.to_string().contains(key.id()), "{error}");
+    }
+
+    #[test]
+    fn backup_is_readable_only_after_its_decryption() {
+        let key = key();
+        let (_, bytes) = sealed(&key, 1);
+        let unpack = |bytes: &[u8]| std::io::copy(&mut GzDecoder::new(bytes), &mut std::io::sink());
+        assert!((0..bytes.len()).all(|start| unpack(&bytes[start..]).is_err()));
+        let mut frames = bytes[24..].to_vec();
+        key.decrypt(&mut frames).unwrap();
+        assert!(unpack(&frames).unwrap() > 1_000);
     }
 
     #[test]

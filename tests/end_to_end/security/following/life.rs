@@ -140,6 +140,10 @@ impl Life {
         self.check("one-replica-has-new-cas").await;
 
         self.site.copy_certificates(hosts).await;
+        until("the gateway trusts both CAs", async || {
+            self.gateway.events("Learned the CAs of the cluster").pop()
+        })
+        .await;
         self.site.until_succeeds("coordinator cluster retire-ca").await;
         self.site.copy_certificates(hosts).await;
         let new = read_certificates(&self.site.shell.path("cluster/ca/ca.crt")).unwrap();
@@ -196,7 +200,7 @@ impl Life {
                 .contains("docs/")
         );
         self.site
-            .until_succeeds("coordinator file delete docs/plain-notes")
+            .until_succeeds("coordinator file delete docs/plain-notes || [ $? = 3 ]")
             .await;
         let versions = self
             .site

@@ -79,6 +79,17 @@ async fn revocation_reaches_the_nodes_long_before_the_next_round() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn recovery_is_refused_while_a_replica_answers_with_a_certificate_that_is_not_accepted() {
+    let mut site = Site::new();
+    site.init().await;
+    site.shell
+        .ask("coordinator cluster init other.invalid --dir other; cp other/ca/ca.crt other/ca/ca.key cluster/ca/")
+        .await;
+    let refusal = site.recover(&[9], "").await.unwrap_err();
+    assert!(refusal.contains("a replica still answers"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn recovery_at_a_new_address_holds_deletions_and_readmits_a_later_node() {
     let mut site = Site::new();
     site.init().await;
@@ -118,11 +129,9 @@ async fn recovery_at_a_new_address_holds_deletions_and_readmits_a_later_node() {
         store.replace_argument(placeholder, &format!("--coordinator={}", site.addresses(&[7])));
         store.launch();
     }
-    let report = site.recover(&[7], "--wait 15s").await.unwrap();
-    assert!(
-        report.contains("coordinator node invite --node later"),
-        "{report}"
-    );
+    // A node without a coordinator looks for a recovery every ten seconds.
+    let report = site.recover(&[7], "--wait 25s").await.unwrap();
+    assert!(report.contains("later; readmit those that you know"), "{report}");
     site.settings
         .extend(["coordinator.trim_after=0s", "coordinator.gc_grace=1s"]);
     site.start(&[7]).await;

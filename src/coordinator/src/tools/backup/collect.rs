@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use tokio::time::{Instant, sleep};
@@ -45,7 +45,8 @@ pub(super) struct Waiting {
     /// Give up if too few nodes have offered a backup after this time
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = values::with_unit)]
     timeout: Duration,
-    /// Accept a backup although a node has seen the cluster run for more than eight days after it
+    /// Accept a backup although a node offers a newer one that it does not send, or has seen the cluster run for more than
+    /// eight days after it
     #[arg(long)]
     accept_old: bool,
     /// Use only the backups of this cluster; the command lists the choices if it cannot tell which one is current
@@ -106,6 +107,13 @@ pub(super) async fn collect(
             if collector.fetch(&newest, &file).await.map_err(failed)? {
                 return Ok(());
             }
+            // Otherwise a volunteer who disturbs the transfer could have an old backup restored.
+            if !waiting.accept_old {
+                return Err(CliError::Rejected(format!(
+                    "no node has sent the newest backup, of {}, intact; try again, use --from, or accept an older one with --accept-old",
+                    time_of(&newest)
+                )));
+            }
             output.note("warning: no node has sent that backup intact; trying an older one");
             failures.insert(newest);
         }
@@ -116,8 +124,19 @@ pub(super) async fn collect(
     }
     Ok(Collected {
         file,
-        nodes: collector.nodes(),
+        nodes: calling_nodes(&collector),
     })
+}
+
+/// Returns the nodes that have called. No claim about the future must make each backup look old.
+fn calling_nodes(collector: &Collector) -> BTreeMap<String, CallingNode> {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+    let now = Timestamp::from_millis(u64::try_from(now).unwrap_or(u64::MAX));
+    let mut nodes = collector.nodes();
+    for node in nodes.values_mut() {
+        node.seen_at = node.seen_at.min(now);
+    }
+    nodes
 }
 
 fn time_of(label: &BackupLabel) -> String {
@@ -127,7 +146,7 @@ fn time_of(label: &BackupLabel) -> String {
 impl Waiting {
     /// Returns the nodes that have called, without the backups that `--cluster` excludes.
     fn offers(&self, collector: &Collector) -> BTreeMap<String, CallingNode> {
-        let mut nodes = collector.nodes();
+        let mut nodes = calling_nodes(collector);
         for node in nodes.values_mut() {
             node.backups
                 .retain(|label| self.cluster.is_none_or(|chosen| label.cluster == chosen));
@@ -152,15 +171,18 @@ impl Waiting {
 
     /// Nodes that are no longer chosen keep their last backups, and may be the first to call.
     fn check_age(&self, backup: &BackupLabel, nodes: &BTreeMap<String, CallingNode>) -> Result<(), String> {
-        let seen_at = nodes.values().map(|node| node.seen_at).max().unwrap_or_default();
-        if self.accept_old || seen_at.since(Timestamp::from_millis(backup.created_at_ms)) <= MAX_GAP {
+        let Some((id, node)) = nodes.iter().max_by_key(|(_, node)| node.seen_at) else {
+            return Ok(());
+        };
+        if self.accept_old || node.seen_at.since(Timestamp::from_millis(backup.created_at_ms)) <= MAX_GAP {
             return Ok(());
         }
         Err(format!(
-            "the best backup so far is of {}, but the cluster ran until {}; if the nodes with newer ones are lost, \
-             repeat with --accept-old",
+            "the best backup so far is of {}, but {} says that the cluster ran until {}; if the nodes with newer ones are \
+             lost, repeat with --accept-old",
             time_of(backup),
-            display::timestamp(seen_at)
+            display::text(id),
+            display::timestamp(node.seen_at)
         ))
     }
 

@@ -19,7 +19,7 @@ use zephyrfs_core::row::{Fingerprint, TokenKind, TokenRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_service::backups::CallingNode;
 use zephyrfs_service::backups::sealed::{self, Contents};
-use zephyrfs_tls::{ClientFiles, Connector};
+use zephyrfs_tls::{Connector, unverified};
 
 use super::collect::{Collected, Waiting, collect};
 use crate::config::{Config, ConfigArgs, DatabaseEngine, TlsMode};
@@ -83,8 +83,7 @@ impl RecoverCommand {
             .chain(&layout.hosts)
             .map(Host::address)
             .collect();
-        self.refuse_if_any_answers(&addresses, &tls_connector(Some(self.folder.path("ca/ca.crt")))?)
-            .await?;
+        self.refuse_if_any_answers(&addresses, &tls_connector()?).await?;
         for replica in layout.hosts.iter().filter(|_| !layout.postgres) {
             refuse_existing_data(&self.folder.path(&replica.name).join("data/coordinator.db"))?;
         }
@@ -131,7 +130,7 @@ impl RecoverCommand {
         let key = read_key(key_file).map_err(local)?;
         let connector = match config.tls.mode {
             TlsMode::Off => Connector::plain(),
-            TlsMode::Optional | TlsMode::Required => tls_connector(config.tls.ca_file.clone())?,
+            TlsMode::Optional | TlsMode::Required => tls_connector()?,
         };
         addresses.extend(
             config
@@ -199,7 +198,7 @@ impl RecoverCommand {
         match join_all(asked.map(probe)).await.into_iter().flatten().next() {
             Some(address) => Err(CliError::Rejected(format!(
                 "a replica still answers at {}, so nothing was recovered. If it has the data but no quorum, use `coordinator recover`, \
-                 which loses less. If it has started empty, stop it and move its data away. If it is a proxy, add --ignore-address",
+                 which loses less. If it has started empty, stop it and move its data away. If it is a proxy or another server, add --ignore-address",
                 display::text(&address)
             ))),
             None => Ok(()),
@@ -207,9 +206,9 @@ impl RecoverCommand {
     }
 }
 
-fn tls_connector(ca: Option<PathBuf>) -> Result<Connector, CliError> {
-    let files = ClientFiles { ca, identity: None };
-    files.config("h2").map(Connector::for_client).map_err(local)
+/// Accepts every certificate. A replica whose certificate has expired, or is from a newer CA, still has its data.
+fn tls_connector() -> Result<Connector, CliError> {
+    unverified().map(Connector::for_client).map_err(local)
 }
 
 /// The import would refuse it too, but only after the wait for the nodes.
@@ -270,12 +269,17 @@ fn report(
         let names = display::escaped(&first_names(&silent));
         fields.push(("Not heard from", format!("{names}; they may have a newer backup")));
     }
-    for id in later_nodes {
+    if !later_nodes.is_empty() {
+        // Anyone can call under any name, so no name becomes part of a command.
+        let names: Vec<_> = later_nodes
+            .iter()
+            .map(|id| display::escaped(id.as_str()))
+            .collect();
         fields.push((
             "Joined later",
             format!(
-                "{0}; readmit it with: coordinator node invite --node {0}",
-                display::text(id.as_str())
+                "{}; readmit those that you know with: coordinator node invite --node ID",
+                names.join(", ")
             ),
         ));
     }
