@@ -24,6 +24,9 @@ pub struct Task {
     /// Unix time in seconds.
     #[serde(default)]
     pub deadline: i64,
+    /// No deletion depends on this verification, so samples of the copies are enough.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_audit: bool,
 }
 
 /// Type of a task that copies a chunk from another node.

@@ -1,5 +1,6 @@
 """The programs around a cluster: storage nodes, relays, gateways and the users' command line."""
 
+import ssl
 import tempfile
 import time
 from collections import Counter
@@ -13,6 +14,12 @@ RELAY_PORT = 9400
 METRICS = "127.0.0.1:8072"
 REACHED_DIRECTLY = "The coordinator can reach this node"
 REACHED_BY_RELAY = "Others reach this node through a relay"
+
+
+def sum_of_series(response, prefix):
+    status, body = response
+    assert status == 200, body
+    return sum(float(line.split()[-1]) for line in body.decode().splitlines() if line.startswith(prefix))
 
 
 class Node:
@@ -33,6 +40,14 @@ class Node:
 
     def addresses(self, kind):
         return [route["address"] for route in self.record().get("routes", []) if route["kind"] == kind]
+
+    def metric(self, prefix):
+        """Returns the sum of the series that start with a prefix. The request does not cross the home's line."""
+        tls = ssl.create_default_context(cafile=self.cluster.directory / "ca/node-ca.crt")
+        tls.check_hostname = False
+        operator = self.cluster.directory / "operator"
+        tls.load_cert_chain(operator / "operator.crt", operator / "operator.key")
+        return sum_of_series(self.host.request("GET", f"https://localhost:{NODE_PORT}/metrics", tls=tls), prefix)
 
     def chunks(self):
         return {path.name for path in (self.disk / "chunks").rglob("*") if path.is_file()}
@@ -105,8 +120,7 @@ class Gateway:
 
     def metric(self, prefix):
         """Returns the sum of the series that start with a prefix."""
-        _, body = self.host.request("GET", f"http://{METRICS}/metrics")
-        return sum(float(line.split()[-1]) for line in body.decode().splitlines() if line.startswith(prefix))
+        return sum_of_series(self.host.request("GET", f"http://{METRICS}/metrics"), prefix)
 
     def request(self, method, file, content=None):
         status, body = self.host.request(method, f"http://127.0.0.1:8070/files/{file}", content, self.cluster.token)

@@ -29,6 +29,8 @@ mod files;
 pub mod following;
 mod line;
 mod nodes;
+#[doc(hidden)]
+pub mod proofs;
 mod replicas;
 mod request;
 mod response;

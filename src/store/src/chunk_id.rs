@@ -27,6 +27,10 @@ impl ChunkId {
         u16::from_be_bytes([first, second])
     }
 
+    pub(crate) const fn hash(&self) -> Hash {
+        self.0
+    }
+
     /// Returns true if content with this hash belongs to the id.
     pub(crate) fn is_hash(&self, hash: &Hash) -> bool {
         self.0 == *hash

@@ -10,6 +10,7 @@ mod file_systems;
 mod history;
 mod nodes;
 mod partial_history;
+mod partial_reads;
 mod protection;
 mod released_client;
 mod released_servers;

@@ -21,6 +21,7 @@ mod put;
 mod report;
 mod restore;
 mod rules;
+mod speeds;
 mod spool;
 mod suspects;
 mod tickets;
@@ -55,7 +56,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 type Confirmation = dyn Fn(&str, usize, usize) -> bool + Send + Sync;
 
-/// Stores, reads and deletes files. Calls are independent of each other, and clones share their connections.
+/// Stores, reads and deletes files. Calls are independent of each other, and clones share their connections and their measurements of the nodes' speeds.
 #[derive(Clone)]
 pub struct Files {
     client: Arc<Client>,
@@ -67,6 +68,7 @@ pub struct Files {
     keys: keys::Keys,
     zone: Option<String>,
     proxied: Option<proxy::Proxied>,
+    speeds: speeds::Speeds,
 }
 
 impl Files {
@@ -79,6 +81,7 @@ impl Files {
             timeout: TIMEOUT,
             keys: keys::Keys::default(),
             proxied: None,
+            speeds: speeds::Speeds::default(),
             zone: None,
             progress: Arc::new(|_, _| {}),
             confirm: Arc::new(|_, _, _| true),

@@ -105,6 +105,15 @@ impl Spool {
         self.blocks.len() as u64 * self.block_size as u64 + self.tail.len() as u64
     }
 
+    /// Moves the content into a spool of its own.
+    pub(super) fn take(&mut self) -> Self {
+        let empty = Self {
+            block_size: self.block_size,
+            ..Self::new(&self.budget, 0)
+        };
+        std::mem::replace(self, empty)
+    }
+
     /// Discards the content. A new temporary file gets a new key, so no nonce is used twice.
     pub(super) fn clear(&mut self) {
         self.blocks.clear();

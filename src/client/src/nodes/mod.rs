@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
+use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, RANGE, RETRY_AFTER};
 use reqwest::{Body, Method, RequestBuilder, Response, StatusCode, Url};
 use tokio::time::{Instant, sleep, timeout};
 use zephyrfs_proto::batch::{self, Item};
@@ -23,8 +23,10 @@ use zephyrfs_tls::{ClientConfig, ClientFiles, Token};
 
 use crate::batches::{BatchKey, Batches, Lane};
 use crate::error::ClientError;
+use crate::proofs::{CHALLENGE, Challenge, PROVEN_RANGE, ProvenRange};
 use crate::stall::{Stalls, Watch};
 use crate::transport::{Http, Transport, TransportError};
+pub(crate) use download::ChunkPart;
 pub use download::Download;
 pub use error::NodeError;
 use joined::JoinedNodes;
@@ -439,7 +441,62 @@ impl NodeClient {
                 self.send(address, request, &watch).await?
             }
         };
-        Ok(Download::new(address, response, watch))
+        Ok(Download::new(address, response, watch, &ChunkPart::Whole))
+    }
+
+    /// Asks for a part of a chunk of the expected size. The node may send the whole chunk instead.
+    pub(crate) async fn get_part(
+        &self,
+        address: &str,
+        chunk: &str,
+        size: u64,
+        part: &ChunkPart,
+    ) -> Result<Download, NodeError> {
+        let header = match part {
+            ChunkPart::Whole => return self.get_sized(address, chunk, size).await,
+            ChunkPart::From(offset) => (RANGE.as_str(), format!("bytes={offset}-")),
+            ChunkPart::Proven(range) => (PROVEN_RANGE, range.to_string()),
+        };
+        self.get_with(address, chunk, size, part, &[header]).await
+    }
+
+    /// Has a node answer a challenge, and send a range with its proof. The node may send the whole chunk instead.
+    ///
+    /// # Errors
+    /// [`NodeError`].
+    #[doc(hidden)]
+    pub async fn challenge(
+        &self,
+        address: &str,
+        chunk: &str,
+        challenge: Challenge,
+        range: &ProvenRange,
+    ) -> Result<Download, NodeError> {
+        let headers = [
+            (PROVEN_RANGE, range.to_string()),
+            (CHALLENGE, challenge.to_string()),
+        ];
+        let part = ChunkPart::Proven(range.clone());
+        self.get_with(address, chunk, range.chunk_size(), &part, &headers)
+            .await
+    }
+
+    /// The node may read all `size` bytes from its disk before it answers.
+    async fn get_with(
+        &self,
+        address: &str,
+        chunk: &str,
+        size: u64,
+        part: &ChunkPart,
+        headers: &[(&str, String)],
+    ) -> Result<Download, NodeError> {
+        let watch = self.watch(address, size);
+        let mut request = self.request(Method::GET, address, chunk)?;
+        for (name, value) in headers {
+            request.builder = request.builder.header(*name, value);
+        }
+        let response = self.send(address, request, &watch).await?;
+        Ok(Download::new(address, response, watch, part))
     }
 
     fn request(&self, method: Method, address: &str, chunk: &str) -> Result<NodeRequest<'_>, NodeError> {

@@ -26,7 +26,7 @@ const SHORT_PAUSE: u32 = 2;
 /// The same while some nodes can read from it, and others cannot.
 const CONFLICT_PAUSE: u32 = 6;
 
-/// Audits with a short pause for a node that no witness at another site has reached. Each costs a chunk of traffic.
+/// Audits with a short pause for a node that no witness at another site has reached. Older nodes send a chunk for each.
 const QUICK_OUTSIDERS: usize = 5;
 
 /// Longest time that an inventory may take.

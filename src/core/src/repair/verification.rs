@@ -18,9 +18,12 @@ pub fn holders_to_verify<'a>(
     })
 }
 
-/// Chooses a node to verify a chunk: `preferred`, or else one without a copy, or else any for which `is_eligible` is true.
+/// Chooses a node to verify a chunk: `preferred`, or else a well-suited one, or else any for which `is_eligible` is true.
+///
+/// Only a deletion has a preferred node. Its substitute has no copy, so that each holder proves its copy to another node.
+/// An audit goes to a holder, which can check every byte of the other copies without downloading them.
 pub fn choose_verifier<'a>(
-    chunk: &ChunkRow,
+    chunk: &'a ChunkRow,
     preferred: Option<&'a NodeId>,
     nodes: &'a impl NodeLookup,
     seed: u64,
@@ -51,10 +54,19 @@ pub fn choose_verifier<'a>(
     let others = || after.iter().chain(before).take(MAX_TRIED).filter(is_able);
     // Sometimes any node takes a turn, because the usual one may be unable to reach the others.
     let is_usual = !(seed >> 32).is_multiple_of(8);
-    preferred
-        .filter(is_able)
-        .or_else(|| others().find(|id| chunk.copy_on(id).is_none()))
+    let well_suited = || {
+        if preferred.is_some() {
+            return others().find(|id| chunk.copy_on(id).is_none());
+        }
+        let holders: Vec<_> = chunk.nodes_in(CopyState::Stored).filter(is_able).collect();
+        holders
+            .get(seed.checked_rem(holders.len() as u64)? as usize)
+            .copied()
+    };
+    let usual = preferred.filter(is_able).or_else(well_suited);
+    usual
         .filter(|_| is_usual)
+        .or_else(|| preferred.and_then(|_| well_suited()))
         .or_else(|| others().next())
 }
 

@@ -11,10 +11,13 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use futures::stream::try_unfold;
-use futures::{Stream, TryStreamExt as _};
+use futures::future::ok;
+use futures::stream::{once, try_unfold};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use http_range_header::{EndPosition, StartPosition, parse_range_header};
 use tokio::time::timeout;
+use zephyrfs_client::agent::Storage as _;
+use zephyrfs_client::proofs::{CHALLENGE, Challenge, PROVEN_RANGE, ProvenRange, Tree, TreeBuilder};
 use zephyrfs_client::{RECEIPT, RECEIVED_BYTES};
 use zephyrfs_runtime::direct::Block;
 
@@ -91,7 +94,8 @@ pub(super) async fn get(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let id: ChunkId = id.parse()?;
-    let range = headers.get(header::RANGE).and_then(|range| range.to_str().ok());
+    let text = |name: &str| headers.get(name)?.to_str().ok();
+    let range = text(header::RANGE.as_str());
     let is_whole = range.is_none();
     let opened = state
         .node
@@ -107,9 +111,25 @@ pub(super) async fn get(
         }
     };
     let size = reader.size();
+    // A caller that expects another size gets the whole chunk, and judges that.
+    if let Some(proven) = text(PROVEN_RANGE).and_then(ProvenRange::parse)
+        && proven.chunk_size() == size
+    {
+        return with_proof(
+            &state,
+            id,
+            reader,
+            &proven,
+            text(CHALLENGE).and_then(Challenge::parse),
+        )
+        .await;
+    }
     let lane = state.lane(Some(size), PART);
     match range.map_or(Requested::Whole, |range| requested_range(range, size)) {
-        Requested::Whole => Ok(with_length(stream(state.node, id, reader, lane), size)),
+        Requested::Whole => Ok(with_length(
+            Body::from_stream(stream(state.node, id, reader, lane)),
+            size,
+        )),
         Requested::Part(range) => part(&state.node, id, reader, range, lane).await,
         Requested::Nothing => {
             // The file may be shorter than the chunk.
@@ -219,12 +239,80 @@ async fn part(
         restrict(node, id, reader, range).await?,
         lane,
     );
-    let mut response = with_length(body, length);
+    let mut response = with_length(Body::from_stream(body), length);
     *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     if let Ok(value) = HeaderValue::try_from(content_range) {
         response.headers_mut().insert(header::CONTENT_RANGE, value);
     }
     Ok(response)
+}
+
+/// Returns a range with its proof, and the answer to a challenge.
+async fn with_proof(
+    state: &ApiState,
+    id: ChunkId,
+    reader: ChunkReader,
+    range: &ProvenRange,
+    challenge: Option<Challenge>,
+) -> Result<Response, ApiError> {
+    let node = &state.node;
+    // A challenge is about the whole file as it is now.
+    let known = state.trees.lock().get(id).filter(|_| challenge.is_none());
+    let (reader, tree, answer) = match known {
+        Some(tree) => (reader, tree, None),
+        None => {
+            let hasher = challenge.map(|challenge| Box::new(challenge.hasher_for(&node.id())));
+            let examined = node.on_disks(move |_| examine(reader, hasher)).await?;
+            examined.map_err(|error| unreadable(node, id, &error))?
+        }
+    };
+    // Audits choose their chunks at random, and would only displace the trees of readers.
+    if challenge.is_none() {
+        state.trees.lock().insert(id, Arc::clone(&tree));
+    }
+    let wrong_size = || io::Error::new(io::ErrorKind::InvalidData, "the file has a wrong size");
+    let proof = tree
+        .proof(range)
+        .ok_or_else(|| unreadable(node, id, &wrong_size()))?;
+    let leaves = reader
+        .leaves(range, &proof)
+        .map_err(|error| unreadable(node, id, &error))?;
+
+    let size = range.bytes().end - range.bytes().start;
+    let length = proof.len() as u64 + size;
+    let leaves = stream(
+        Arc::clone(node),
+        id,
+        leaves,
+        state.lane(Some(size), size.min(PART as u64) as usize),
+    );
+    let body = Body::from_stream(once(ok(Bytes::from(proof))).chain(leaves));
+    let answer = answer.map(|answer| [(CHALLENGE, answer.to_string())]);
+    Ok((
+        [(PROVEN_RANGE, range.to_string())],
+        answer,
+        with_length(body, length),
+    )
+        .into_response())
+}
+
+/// Reads and checks a whole chunk. Returns its tree, and the result of the hasher. It blocks.
+fn examine(
+    mut reader: ChunkReader,
+    mut hasher: Option<Box<blake3::Hasher>>,
+) -> io::Result<(ChunkReader, Arc<Tree>, Option<blake3::Hash>)> {
+    let mut builder = TreeBuilder::new(reader.size());
+    reader.verify_with(|part| {
+        builder.update(part);
+        if let Some(hasher) = &mut hasher {
+            hasher.update(part);
+        }
+    })?;
+    Ok((
+        reader,
+        Arc::new(builder.finish()),
+        hasher.map(|hasher| hasher.finalize()),
+    ))
 }
 
 /// Reads parts of a chunk.
@@ -245,24 +333,26 @@ impl Parts for RangeReader {
 }
 
 /// Sends all parts. The memory for them is allocated here, because threads that only allocate keep too much of it.
-fn stream<R: Parts>(node: Arc<Node>, id: ChunkId, reader: R, lane: Lane) -> Body {
-    Body::from_stream(try_unfold(
-        (node, reader, lane),
-        move |(node, mut reader, lane)| async move {
-            let mut part = Block::new(lane.part);
-            let (read, part, reader) = node
-                .on_disks(move |_| (reader.read(&mut part), part, reader))
-                .await
-                .map_err(io::Error::other)?;
-            if let Err(error) = read {
-                node.suspect(id);
-                return Err(error);
-            }
-            node.metrics().sent(part.len() as u64);
-            let is_end = part.is_empty();
-            Ok((!is_end).then(|| (Bytes::from_owner(part), (node, reader, lane))))
-        },
-    ))
+fn stream<R: Parts>(
+    node: Arc<Node>,
+    id: ChunkId,
+    reader: R,
+    lane: Lane,
+) -> impl Stream<Item = io::Result<Bytes>> {
+    try_unfold((node, reader, lane), move |(node, mut reader, lane)| async move {
+        let mut part = Block::new(lane.part);
+        let (read, part, reader) = node
+            .on_disks(move |_| (reader.read(&mut part), part, reader))
+            .await
+            .map_err(io::Error::other)?;
+        if let Err(error) = read {
+            node.suspect(id);
+            return Err(error);
+        }
+        node.metrics().sent(part.len() as u64);
+        let is_end = part.is_empty();
+        Ok((!is_end).then(|| (Bytes::from_owner(part), (node, reader, lane))))
+    })
 }
 
 fn with_length(body: Body, length: u64) -> Response {

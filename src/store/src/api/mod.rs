@@ -6,6 +6,7 @@ mod chunks;
 mod completion;
 mod error;
 mod state;
+mod trees;
 
 use std::sync::Arc;
 

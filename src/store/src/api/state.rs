@@ -12,8 +12,8 @@ use zephyrfs_runtime::files::descriptor_limit;
 
 use super::access::Gate;
 use super::error::ApiError;
+use super::trees::Trees;
 use crate::chunk_id::ChunkId;
-
 use crate::node::Node;
 
 /// Transfers that use large parts, which saves time. Further ones use small parts instead of waiting, so that slow clients
@@ -31,6 +31,7 @@ pub(super) const SMALL_PART: usize = 16 << 10;
 pub(super) struct ApiState {
     pub(super) node: Arc<Node>,
     pub(super) gate: Arc<Gate>,
+    pub(super) trees: Arc<Mutex<Trees>>,
     fast_transfers: Arc<Semaphore>,
     batched: Arc<Semaphore>,
     /// Bytes that the running uploads of each chunk have received together.
@@ -57,6 +58,7 @@ impl ApiState {
             node,
             gate: Arc::new(gate),
             fast_transfers: Arc::new(Semaphore::new(FAST_TRANSFERS)),
+            trees: Arc::default(),
             uploads: Arc::default(),
             batched: Arc::new(Semaphore::new(BATCHED_CHUNKS.min(descriptor_limit() / 16))),
         }

@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 
 use blake3::Hasher;
+use zephyrfs_client::proofs::{Mismatch, ProofCheck, ProvenRange};
 use zephyrfs_runtime::direct::Block;
 
 use super::file_system::OpenFile;
@@ -48,22 +49,25 @@ impl ChunkReader {
         self.hasher.update(part);
         self.position += part.len() as u64;
         if self.position == self.size && !self.id.is_hash(&self.hasher.finalize()) {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "the content is damaged",
-            ));
+            return Err(damaged(Mismatch));
         }
         Ok(())
     }
 
     /// Reads everything to check it.
     pub(crate) fn verify(&mut self) -> io::Result<()> {
+        self.verify_with(|_| {})
+    }
+
+    /// Like [`Self::verify`], and shows each part to `visit`.
+    pub(crate) fn verify_with(&mut self, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
         let mut part = Block::new(PART);
         loop {
             self.read(&mut part)?;
             if part.is_empty() {
                 return Ok(());
             }
+            visit(&part);
         }
     }
 
@@ -73,15 +77,29 @@ impl ChunkReader {
         Ok(RangeReader {
             file: self.file,
             left: range,
+            check: None,
+        })
+    }
+
+    /// Reads only these leaves, and checks each of them against their proof.
+    pub(crate) fn leaves(self, range: &ProvenRange, proof: &[u8]) -> io::Result<RangeReader> {
+        let mut check = ProofCheck::new(range.clone(), self.id.hash());
+        check.accept(proof).map_err(damaged)?;
+        Ok(RangeReader {
+            file: self.file,
+            left: range.bytes(),
+            check: Some(check),
         })
     }
 }
 
-/// Reads a part of a chunk that was checked.
+/// Reads a part of a chunk.
 #[derive(Debug)]
 pub(crate) struct RangeReader {
     file: Box<dyn OpenFile>,
     left: Range<u64>,
+    /// `None` if the whole chunk was checked just before.
+    check: Option<ProofCheck>,
 }
 
 impl RangeReader {
@@ -89,8 +107,15 @@ impl RangeReader {
     pub(crate) fn read(&mut self, part: &mut Block) -> io::Result<()> {
         read_part(&*self.file, self.left.clone(), part)?;
         self.left.start += part.len() as u64;
+        if let Some(check) = &mut self.check {
+            check.accept(part).map_err(damaged)?;
+        }
         Ok(())
     }
+}
+
+fn damaged(mismatch: Mismatch) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, mismatch)
 }
 
 /// Reads the first part of `left`. Fails if the file is shorter.

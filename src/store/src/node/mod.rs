@@ -1,5 +1,6 @@
 //! What the node does with chunks, for clients as well as for the coordinator.
 
+mod challenges;
 mod membership;
 mod system;
 mod tasks;

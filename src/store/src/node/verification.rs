@@ -1,4 +1,4 @@
-//! Reads the copies of a chunk on other nodes, and checks their content.
+//! Checks the copies of a chunk on other nodes, with challenges where that is possible, and otherwise by reading them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,6 +14,7 @@ use zephyrfs_client::{Download, NodeClient, NodeError};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::{Source, Task};
 
+use super::challenges::Examination;
 use super::{ChunkError, Node};
 use crate::chunk_id::ChunkId;
 use crate::disk::Finding;
@@ -76,13 +77,20 @@ impl Verifier {
             return Err(ChunkError::Expired);
         }
         let limit = READ_TIME + Duration::from_secs(task.size / MIN_READ_RATE);
+        let examination = if known.is_empty() {
+            Examination::prepare(node, id, task).await
+        } else {
+            None
+        };
         let check = async |source: &Source| {
             if is_read_from_disk(node, source, task) {
                 read_own_copy(node, source, id).await
             } else if let Some(address) = known.get(&source.node_id) {
                 Ok(is_present(node, source, id).await?.then(|| address.clone()))
+            } else if let Some(examination) = &examination {
+                Box::pin(examination.put_to(node, source)).await
             } else {
-                read_copy(node, source, id, task.size).await
+                check_content(open(node, source, id, task.size).await?, id).await
             }
         };
         let reads = join_all(task.sources.iter().map(|source| timeout(limit, check(source)))).await;
@@ -178,7 +186,7 @@ fn is_read_from_disk(node: &Node, source: &Source, task: &Task) -> bool {
         && NodeClient::is_encrypted(&source.address)
 }
 
-/// Like [`read_copy`], from this node's disk.
+/// Like [`check_content`], from this node's disk.
 async fn read_own_copy(node: &Node, source: &Source, id: ChunkId) -> Result<Option<String>, NodeError> {
     let _lock = node.locks.lock(id).await;
     let finding = node.verify(id).await.map_err(|error| NodeError::Unreachable {
@@ -188,14 +196,8 @@ async fn read_own_copy(node: &Node, source: &Source, id: ChunkId) -> Result<Opti
     Ok(matches!(finding, Finding::Good { .. }).then(String::new))
 }
 
-/// Returns the address at which a good copy was read, as in [`GoodCopies`]; `None` if the content is wrong.
-async fn read_copy(
-    node: &Node,
-    source: &Source,
-    id: ChunkId,
-    size: u64,
-) -> Result<Option<String>, NodeError> {
-    let mut download = open(node, source, id, size).await?;
+/// Reads a whole copy. Returns the address at which it was read, as in [`GoodCopies`]; `None` if the content is wrong.
+pub(super) async fn check_content(mut download: Download, id: ChunkId) -> Result<Option<String>, NodeError> {
     let mut hasher = blake3::Hasher::new();
     while let Some(part) = download.next().await? {
         hasher.update(&part);

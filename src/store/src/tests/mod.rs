@@ -5,10 +5,11 @@ mod faults;
 mod files;
 mod hangs;
 mod mounts;
+mod proofs;
 mod quirks;
 mod sequences;
 mod shared_requests;
-mod uploads;
+pub(crate) mod uploads;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +36,7 @@ impl Transport for NoNetwork {
     }
 }
 
-fn id_of(content: &[u8]) -> ChunkId {
+pub(crate) fn id_of(content: &[u8]) -> ChunkId {
     blake3::hash(content).to_string().parse().unwrap()
 }
 
@@ -51,6 +52,13 @@ fn try_store(disks: &Arc<Disks>, content: &[u8]) -> Result<ChunkId, DiskError> {
 
 pub(crate) fn store(disks: &Arc<Disks>, content: &[u8]) -> ChunkId {
     try_store(disks, content).unwrap()
+}
+
+/// Returns a chunk of four leaves that all differ.
+pub(crate) fn large_content() -> Vec<u8> {
+    let mut content = vec![0; 50_000];
+    blake3::Hasher::new().finalize_xof().fill(&mut content);
+    content
 }
 
 /// Returns the content of a chunk, which must not be damaged.
@@ -84,7 +92,7 @@ pub(crate) fn check(disks: &Disks) -> Vec<bool> {
         .collect()
 }
 
-fn open(machine: &Machine, id: Option<&str>, max_size: Option<u64>) -> Arc<Disks> {
+pub(crate) fn open(machine: &Machine, id: Option<&str>, max_size: Option<u64>) -> Arc<Disks> {
     let files: Arc<dyn FileSystem> = Arc::new(machine.clone());
     Disks::open(&files, &machine.roots(), id, max_size, TIMEOUT, Random::default()).unwrap()
 }

@@ -38,7 +38,7 @@ async fn slow_upload_continues_until_it_is_silent_for_two_minutes() {
 }
 
 /// Returns the routes of a node without a coordinator.
-pub(super) fn api_of(machine: Machine) -> axum::Router {
+pub(crate) fn api_of(machine: Machine) -> axum::Router {
     let settings = Settings {
         id: None,
         data: machine.roots(),

@@ -7,16 +7,20 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, sleep};
+use zephyrfs_cipher::FRAME;
 use zephyrfs_tls::ChunkOperation;
 
 use super::layout::StoredChunk;
+use super::paced::{Interruption, PacedDownload};
 use super::reader::{ChunkOwner, Reader};
-use super::receive::{ChunkBuffer, CopyFault, receive};
+use super::receive::{ChunkBuffer, CopyFault, Receiver};
 use crate::files::DetailedError;
 use crate::files::backoff::Backoff;
 use crate::files::node_list::{ListedNode, NodeList};
+use crate::files::speeds::{Load, time_at};
 use crate::files::suspects::NodeFailure;
 use crate::files::tickets::ChunkOfFile;
+use crate::nodes::ChunkPart;
 use crate::{Download, NodeClient, NodeError, TransferError};
 
 /// Attempts with a new list of nodes, while a chunk is moved or a node returns.
@@ -27,6 +31,25 @@ const MAX_UNLISTED: usize = 64;
 
 /// Time without an answer after which the next node is asked too.
 const HEDGE_AFTER: Duration = Duration::from_secs(2);
+
+/// The rate in bytes per second at which a slow disk reads a chunk. A node may do that before it sends a part.
+const SLOW_DISK_RATE: f64 = 30e6;
+
+/// Number of times that the rest of one chunk may move to a quicker node.
+const MAX_MOVES: usize = 4;
+
+/// A consumer that would wait longer for a whole chunk gets its bytes as they arrive.
+const NOTICEABLE_WAIT: Duration = Duration::from_millis(200);
+
+/// The rate in bytes per second that is assumed for that decision until a node is measured.
+const MODEST_RATE: f64 = 1e6;
+
+/// A node that has begun to send.
+struct Opened<'n> {
+    node: &'n ListedNode,
+    download: Download,
+    load: Load,
+}
 
 /// The nodes that did not deliver a chunk, by their id.
 #[derive(Default)]
@@ -41,8 +64,11 @@ impl Reader {
     pub(super) async fn fetch<B: ChunkBuffer>(
         &self,
         chunk: &StoredChunk,
-        mut buffer: B,
+        buffer: B,
     ) -> Result<B, DetailedError> {
+        let mut receiver = Receiver::new(buffer);
+        let mut overtaken = Vec::new();
+        let mut may_move = true;
         let mut failures = Failures::default();
         let mut backoff = Backoff::default();
         let mut nodes = self.transfer.nodes().await?;
@@ -52,15 +78,59 @@ impl Reader {
                 nodes = self.transfer.current_nodes().await?;
                 holders = self.current_holders(chunk).await?.unwrap_or(holders);
             }
-            let mut candidates = self.rank_copies(&nodes, &holders, attempt == ATTEMPTS);
-            while let Some((node, download)) = self.open_any(&mut candidates, chunk, &mut failures).await? {
-                let received = receive(download, chunk, buffer).await?;
-                buffer = received.buffer;
-                let Some(fault) = received.fault else {
-                    self.transfer.suspects.clear(&node.id);
-                    return Ok(buffer);
+            let mut candidates = self.rank_copies(&nodes, &holders, chunk, attempt == ATTEMPTS);
+            while let Some(first) = candidates.front() {
+                let part = receiver.next_part(chunk, || self.is_slow(first, chunk));
+                let opened = self
+                    .open_any(&mut candidates, chunk, &part, &mut failures)
+                    .await?;
+                let Some(Opened { node, download, load }) = opened else {
+                    break;
                 };
-                failures.reasons.insert(node.id.clone(), self.blame(node, &fault));
+                let rivals = if may_move {
+                    self.rivals(&candidates, &holders, &overtaken)
+                } else {
+                    Vec::new()
+                };
+                // Only whole frames can be decrypted, so a rival begins with the frame that was arriving.
+                let repeated = if chunk.key.is_some() && download.is_proven() {
+                    FRAME as u64
+                } else {
+                    0
+                };
+                let source =
+                    PacedDownload::new(download, load, &self.transfer.files.speeds, rivals, repeated);
+                let fault;
+                (receiver, fault) = receiver.receive(source, chunk).await?;
+                match fault {
+                    None => {
+                        self.transfer.suspects.clear(&node.id);
+                        return Ok(receiver.into_buffer());
+                    }
+                    Some(CopyFault::Interrupted(Interruption::Overtaken(rival))) => {
+                        overtaken.push(node.id.clone());
+                        may_move = overtaken.len() < MAX_MOVES;
+                        candidates.push_front(node);
+                        candidates
+                            .make_contiguous()
+                            .sort_by_key(|other| other.id != rival);
+                    }
+                    // The next copy comes from one node, which then is to blame.
+                    Some(CopyFault::DamagedByAny) => {
+                        may_move = false;
+                        candidates.push_front(node);
+                    }
+                    Some(CopyFault::Interrupted(Interruption::Failed(error))) => {
+                        failures
+                            .reasons
+                            .insert(node.id.clone(), self.blame_for_break(node, &error));
+                    }
+                    Some(CopyFault::Damaged) => {
+                        let reason = format!("{}: the content is damaged", node.address);
+                        self.transfer.suspects.blame(&node.id, reason.clone());
+                        failures.reasons.insert(node.id.clone(), reason);
+                    }
+                }
             }
             if attempt < ATTEMPTS {
                 continue;
@@ -101,6 +171,7 @@ impl Reader {
         &self,
         nodes: &'n NodeList,
         holders: &[String],
+        chunk: &StoredChunk,
         with_unlisted: bool,
     ) -> VecDeque<&'n ListedNode> {
         let mut candidates: Vec<&ListedNode> = holders.iter().filter_map(|id| nodes.find(id)).collect();
@@ -108,19 +179,55 @@ impl Reader {
             candidates.extend(nodes.all().filter(|node| !holders.contains(&node.id)));
         }
         self.transfer.files.random.draw(|rng| candidates.shuffle(rng));
-        candidates.sort_by_cached_key(|node| {
+        let ids = candidates.iter().map(|node| node.id.as_str());
+        let prospects = self.transfer.files.speeds.compare(ids, chunk.stored_size);
+        let mut ranked: Vec<_> = candidates.into_iter().zip(prospects).collect();
+        ranked.sort_by_cached_key(|(node, prospect)| {
             let is_unlisted = !holders.contains(&node.id);
             let has_failed = self.transfer.suspects.failure(&node.id).is_some();
             (
                 is_unlisted,
                 has_failed,
                 !node.is_active,
+                prospect.is_much_slower,
                 node.distance,
                 !node.is_neighbour,
+                prospect.wait,
             )
         });
-        candidates.truncate(holders.len() + MAX_UNLISTED);
-        candidates.into()
+        ranked.truncate(holders.len() + MAX_UNLISTED);
+        ranked.into_iter().map(|(node, _)| node).collect()
+    }
+
+    fn is_slow(&self, node: &ListedNode, chunk: &StoredChunk) -> bool {
+        let measured = self
+            .transfer
+            .files
+            .speeds
+            .outlook(&node.id)
+            .time_for(chunk.stored_size);
+        measured.unwrap_or_else(|| time_at(MODEST_RATE, chunk.stored_size)) > NOTICEABLE_WAIT
+    }
+
+    /// Returns the candidates for which a working transfer may be given up.
+    fn rivals(
+        &self,
+        candidates: &VecDeque<&ListedNode>,
+        holders: &[String],
+        overtaken: &[String],
+    ) -> Vec<String> {
+        let mut rivals = Vec::new();
+        for ListedNode { id, is_active, .. } in candidates {
+            let is_dependable =
+                *is_active && holders.contains(id) && self.transfer.suspects.failure(id).is_none();
+            // A small transfer leaves no measurement, but its node has had its try.
+            let was_tried_in_vain =
+                overtaken.contains(id) && self.transfer.files.speeds.outlook(id).is_untried();
+            if is_dependable && !was_tried_in_vain {
+                rivals.push(id.clone());
+            }
+        }
+        rivals
     }
 
     /// Returns the first node that begins to send the chunk. Those that are only slower stay candidates.
@@ -128,9 +235,16 @@ impl Reader {
         &self,
         candidates: &mut VecDeque<&'n ListedNode>,
         chunk: &StoredChunk,
+        part: &ChunkPart,
         failures: &mut Failures,
-    ) -> Result<Option<(&'n ListedNode, Download)>, TransferError> {
+    ) -> Result<Option<Opened<'n>>, TransferError> {
         let suspects = &self.transfer.suspects;
+        let hedge_after = match part {
+            ChunkPart::Whole => HEDGE_AFTER,
+            ChunkPart::From(_) | ChunkPart::Proven(_) => {
+                HEDGE_AFTER + time_at(SLOW_DISK_RATE, chunk.stored_size)
+            }
+        };
         let mut opening = FuturesUnordered::new();
         // The nodes that have not answered yet, each with the time at which it was asked.
         let mut unanswered = Vec::new();
@@ -150,14 +264,25 @@ impl Reader {
                     }
                     Some(_) | None => {}
                 }
+                // Before the wait for the ticket, so that the next chunk finds this node busy.
+                let load = self
+                    .transfer
+                    .files
+                    .speeds
+                    .request(&node.id, part.size(chunk.stored_size));
                 let client = self.client_for(node, chunk).await?;
                 unanswered.push((node, Instant::now()));
-                opening.push(async move { (node, request_copy(&client, node, chunk).await) });
+                opening.push(async move {
+                    let opened = client
+                        .get_part(&node.address, &chunk.id, chunk.stored_size, part)
+                        .await;
+                    (node, load, opened)
+                });
             }
-            let (node, opened) = tokio::select! {
+            let (node, mut load, opened) = tokio::select! {
                 biased;
                 Some(answer) = opening.next() => answer,
-                () = sleep(HEDGE_AFTER), if !candidates.is_empty() => continue,
+                () = sleep(hedge_after), if !candidates.is_empty() => continue,
                 else => return Ok(None),
             };
             unanswered.retain(|(other, _)| other.id != node.id);
@@ -167,7 +292,8 @@ impl Reader {
                         suspects.blame_if_silent(&slower.id, since);
                         candidates.push_back(slower);
                     }
-                    return Ok(Some((node, download)));
+                    load.begin(download.part().size(chunk.stored_size));
+                    return Ok(Some(Opened { node, download, load }));
                 }
                 Err(error) if error.is_busy() => {
                     let failure = suspects.blame_for(&node.id, &error);
@@ -188,24 +314,14 @@ impl Reader {
         }
     }
 
-    /// Records that a node has not delivered a good copy, and returns the reason.
-    fn blame(&self, node: &ListedNode, fault: &CopyFault) -> String {
-        let suspects = &self.transfer.suspects;
-        match fault {
-            CopyFault::Interrupted(error) => {
-                suspects.blame_for(&node.id, error);
-                if error.is_stall() {
-                    error.to_string()
-                } else {
-                    // A node closes the connection instead of sending the end of a damaged chunk.
-                    format!("{error} (its copy may be damaged)")
-                }
-            }
-            CopyFault::Damaged => {
-                let reason = format!("{}: the content is damaged", node.address);
-                suspects.blame(&node.id, reason.clone());
-                reason
-            }
+    /// Records that a transfer has broken off, and returns the reason.
+    fn blame_for_break(&self, node: &ListedNode, error: &NodeError) -> String {
+        self.transfer.suspects.blame_for(&node.id, error);
+        if error.is_stall() {
+            error.to_string()
+        } else {
+            // A node closes the connection instead of sending the end of a damaged chunk.
+            format!("{error} (its copy may be damaged)")
         }
     }
 
@@ -254,16 +370,4 @@ impl Reader {
             chunk.file_id
         )))
     }
-}
-
-/// Decides which part of a copy is transferred: all of it, however little the read wants, because only a whole chunk can be
-/// verified. The buffer drops the rest.
-async fn request_copy(
-    client: &NodeClient,
-    node: &ListedNode,
-    chunk: &StoredChunk,
-) -> Result<Download, NodeError> {
-    client
-        .get_sized(node.address.as_str(), &chunk.id, chunk.stored_size)
-        .await
 }

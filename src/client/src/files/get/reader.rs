@@ -90,7 +90,7 @@ impl Reader {
 /// Starts a read in a task of its own. So it finishes, and returns its share of the budget, even while the consumer pauses.
 ///
 /// This is no `async fn`, because that would start only when the consumer comes back for it.
-fn in_task<T: Send + 'static>(
+pub(super) fn in_task<T: Send + 'static>(
     read: impl Future<Output = Result<T, DetailedError>> + Send + 'static,
 ) -> impl Future<Output = Result<T, DetailedError>> {
     let task = AbortOnDropHandle::new(tokio::spawn(isolate(read)));

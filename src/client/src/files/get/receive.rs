@@ -1,118 +1,228 @@
-//! Receives one copy of a chunk from one node, and passes it through the verifier into a buffer.
+//! Receives one chunk from one node after another, and passes it through a verifier into a buffer.
 
+use std::ops::Range;
+use std::time::Duration;
+
+use tokio::time::Instant;
 use zephyrfs_runtime::panics::blocking;
 
 use super::layout::StoredChunk;
+use super::paced::{Interruption, PacedDownload};
+use super::range_verifier::{RangeVerifier, stored_bytes};
 use super::verifier::{Damaged, Stretch, Verifier};
 use crate::files::DetailedError;
 use crate::files::window::IN_MEMORY;
-use crate::{Download, NodeError};
+use crate::nodes::ChunkPart;
+use crate::proofs::ProvenRange;
 
 /// Up to this size, verifying a chunk costs less than changing threads.
 pub(super) const SMALL_CHUNK: u64 = 16 << 10;
 
-/// The place for the content of one chunk. Its content counts only after the chunk was received without a fault.
+/// Proven content is passed on after this time, or when there is this much of it. Each time costs a change of threads.
+const RELEASE_INTERVAL: Duration = Duration::from_millis(50);
+const RELEASE_BYTES: u64 = 1 << 20;
+
+/// The place for the content of one chunk.
 pub(super) trait ChunkBuffer: Send + 'static {
-    /// A chunk with at most this much content is verified in memory, and then written at once. A larger one is written in
-    /// stretches before it is verified.
+    /// A whole chunk with at most this much content is verified in memory, and then written at once. A larger one is written
+    /// in stretches before it is verified.
     const VERIFIED_IN_MEMORY: u64;
 
     /// True if even the write of a small chunk may wait for a disk.
     const ALWAYS_BLOCKS: bool;
 
-    /// Takes the next stretch. After a fault, the copy of another node begins at offset 0 again.
+    /// Takes the next stretch of a whole copy. It counts only after that copy was received without a fault.
     fn write(&mut self, stretch: Stretch<'_>) -> Result<(), DetailedError>;
+
+    /// Takes the next stretch of content that is proven already.
+    fn write_proven(&mut self, stretch: Stretch<'_>) -> Result<(), DetailedError> {
+        self.write(stretch)
+    }
+
+    /// Returns true if a consumer waits for the first bytes.
+    fn is_urgent(&self) -> bool {
+        false
+    }
+
+    /// Drops the stretches of a copy that was abandoned. Returns the content that the buffer still lacks, or `None` if it takes
+    /// only whole copies, each from offset 0.
+    fn rewind(&mut self) -> Option<Range<u64>> {
+        None
+    }
 }
 
-/// The reason why a node has not delivered a good copy.
+/// The reason why a node has not completed the chunk.
 pub(super) enum CopyFault {
-    Interrupted(NodeError),
+    Interrupted(Interruption),
     Damaged,
+    /// The content is wrong, but several nodes have sent parts of it.
+    DamagedByAny,
 }
 
-pub(super) struct Received<B> {
-    pub(super) buffer: B,
-    /// `None` if the buffer has the verified content.
-    pub(super) fault: Option<CopyFault>,
-}
-
-/// The state that moves to another thread for hashing and writing.
-struct Receiver<B> {
-    verifier: Verifier,
+/// The progress of one chunk. It moves to another thread for hashing and writing.
+pub(super) struct Receiver<B> {
     buffer: B,
-    is_damaged: bool,
+    /// The start of a whole copy whose node was overtaken. Another node can continue it.
+    unfinished: Option<Box<Verifier>>,
 }
 
-/// Reads a copy to its end, or to its first fault.
-///
-/// # Errors
-/// Only local ones, for which another node would not help.
-pub(super) async fn receive<B: ChunkBuffer>(
-    mut download: Download,
-    chunk: &StoredChunk,
-    buffer: B,
-) -> Result<Received<B>, DetailedError> {
-    let max_pending = if chunk.size <= B::VERIFIED_IN_MEMORY {
+/// A receiver after a transfer. Without a fault, its buffer has the verified content.
+pub(super) type Received<B> = (Receiver<B>, Option<CopyFault>);
+
+impl<B: ChunkBuffer> Receiver<B> {
+    pub(super) const fn new(buffer: B) -> Self {
+        Self {
+            buffer,
+            unfinished: None,
+        }
+    }
+
+    pub(super) fn into_buffer(self) -> B {
+        self.buffer
+    }
+
+    /// Decides which part of a copy the next node is asked for.
+    ///
+    /// A proof makes the node read the chunk twice. So a buffer that wants all of it gets one only if it is urgent, and the
+    /// transfer `is_slow`.
+    pub(super) fn next_part(&mut self, chunk: &StoredChunk, is_slow: impl FnOnce() -> bool) -> ChunkPart {
+        if let Some(verifier) = &self.unfinished {
+            return ChunkPart::From(verifier.received());
+        }
+        let lacking = self.buffer.rewind();
+        let range =
+            lacking.and_then(|lacking| ProvenRange::around(stored_bytes(chunk, lacking), chunk.stored_size));
+        match range {
+            Some(range)
+                if range.bytes() != (0..chunk.stored_size) || self.buffer.is_urgent() && is_slow() =>
+            {
+                ChunkPart::Proven(range)
+            }
+            Some(_) | None => ChunkPart::Whole,
+        }
+    }
+
+    /// Reads a response to its end, or to its first fault.
+    ///
+    /// # Errors
+    /// Only local ones, for which another node would not help.
+    pub(super) async fn receive(
+        mut self,
+        source: PacedDownload,
+        chunk: &StoredChunk,
+    ) -> Result<Received<B>, DetailedError> {
+        let unfinished = self.unfinished.take();
+        // Older nodes send the whole chunk, whatever they were asked for.
+        match (source.download.part().clone(), unfinished) {
+            (ChunkPart::From(_), Some(verifier)) => self.receive_whole(source, chunk, verifier).await,
+            (ChunkPart::Proven(range), _) => {
+                let lacking = self.buffer.rewind().unwrap_or(0..chunk.size);
+                let verifier = RangeVerifier::new(chunk, &range, stored_bytes(chunk, lacking));
+                self.receive_proven(source, Box::new(verifier)).await
+            }
+            _ => {
+                self.buffer.rewind();
+                let verifier = Verifier::new(chunk, max_pending::<B>(chunk));
+                self.receive_whole(source, chunk, Box::new(verifier)).await
+            }
+        }
+    }
+
+    async fn receive_whole(
+        mut self,
+        mut source: PacedDownload,
+        chunk: &StoredChunk,
+        mut verifier: Box<Verifier>,
+    ) -> Result<Received<B>, DetailedError> {
+        let damage = if verifier.received() == 0 {
+            CopyFault::Damaged
+        } else {
+            CopyFault::DamagedByAny
+        };
+        loop {
+            let bytes = match source.next().await {
+                Ok(Some(bytes)) => bytes,
+                Ok(None) => break,
+                Err(interruption) => {
+                    // A node closes the connection instead of sending the end of a damaged chunk, so its start is suspect.
+                    let is_overtaken = matches!(interruption, Interruption::Overtaken(_));
+                    self.unfinished = (is_overtaken && verifier.received() > 0).then_some(verifier);
+                    return Ok((self, Some(CopyFault::Interrupted(interruption))));
+                }
+            };
+            if !verifier.accepts(bytes.len()) {
+                return Ok((self, Some(CopyFault::Damaged)));
+            }
+            if verifier.pending() + bytes.len() > max_pending::<B>(chunk) {
+                let released;
+                (self, verifier, released) = blocking(move || {
+                    let released = verifier.release_unverified(|stretch| self.buffer.write(stretch));
+                    (self, verifier, released)
+                })
+                .await?;
+                match released {
+                    Ok(written) => written?,
+                    Err(Damaged) => return Ok((self, Some(damage))),
+                }
+            }
+            verifier.add(&bytes);
+        }
+        // The time that follows is not that of the node.
+        drop(source);
+        let finish = move || match verifier.finish(|stretch| self.buffer.write(stretch)) {
+            Ok(written) => written.map(|()| (self, None)),
+            Err(Damaged) => Ok((self, Some(damage))),
+        };
+        if chunk.stored_size <= SMALL_CHUNK && !B::ALWAYS_BLOCKS {
+            finish()
+        } else {
+            blocking(finish).await?
+        }
+    }
+
+    async fn receive_proven(
+        mut self,
+        mut source: PacedDownload,
+        mut verifier: Box<RangeVerifier>,
+    ) -> Result<Received<B>, DetailedError> {
+        let mut next_release = Instant::now();
+        loop {
+            let (has_ended, fault) = match source.next().await {
+                Ok(Some(bytes)) if verifier.add(&bytes).is_err() => {
+                    return Ok((self, Some(CopyFault::Damaged)));
+                }
+                Ok(Some(_)) => (false, None),
+                Ok(None) | Err(_) if verifier.is_complete() => (true, None),
+                Ok(None) => (true, Some(CopyFault::Damaged)),
+                Err(interruption) => (true, Some(CopyFault::Interrupted(interruption))),
+            };
+            let releasable = verifier.releasable();
+            let is_due = has_ended || releasable >= RELEASE_BYTES || Instant::now() >= next_release;
+            if releasable > 0 && is_due {
+                let released;
+                (self, verifier, released) = blocking(move || {
+                    let released = verifier.release(|stretch| self.buffer.write_proven(stretch));
+                    (self, verifier, released)
+                })
+                .await?;
+                match released {
+                    Ok(written) => written?,
+                    Err(Damaged) => return Ok((self, Some(CopyFault::Damaged))),
+                }
+                next_release = Instant::now() + RELEASE_INTERVAL;
+            }
+            if has_ended {
+                return Ok((self, fault));
+            }
+        }
+    }
+}
+
+/// Returns the number of bytes of a whole copy that may wait in memory.
+const fn max_pending<B: ChunkBuffer>(chunk: &StoredChunk) -> usize {
+    if chunk.size <= B::VERIFIED_IN_MEMORY {
         chunk.stored_size as usize
     } else {
         IN_MEMORY as usize
-    };
-    let mut receiver = Box::new(Receiver {
-        verifier: Verifier::new(chunk, max_pending),
-        buffer,
-        is_damaged: false,
-    });
-    loop {
-        let bytes = match download.next().await {
-            Ok(Some(bytes)) => bytes,
-            Ok(None) => break,
-            Err(error) => return Ok(receiver.fail(CopyFault::Interrupted(error))),
-        };
-        if !receiver.verifier.accepts(bytes.len()) {
-            return Ok(receiver.fail(CopyFault::Damaged));
-        }
-        if receiver.verifier.pending() + bytes.len() > max_pending {
-            receiver = blocking(move || receiver.write_unverified()).await??;
-            if receiver.is_damaged {
-                return Ok(receiver.fail(CopyFault::Damaged));
-            }
-        }
-        receiver.verifier.add(&bytes);
-    }
-    if chunk.stored_size <= SMALL_CHUNK && !B::ALWAYS_BLOCKS {
-        receiver.finish()
-    } else {
-        blocking(move || receiver.finish()).await?
-    }
-}
-
-impl<B: ChunkBuffer> Receiver<B> {
-    fn write_unverified(mut self: Box<Self>) -> Result<Box<Self>, DetailedError> {
-        match self
-            .verifier
-            .release_unverified(|stretch| self.buffer.write(stretch))
-        {
-            Ok(written) => written?,
-            Err(Damaged) => self.is_damaged = true,
-        }
-        Ok(self)
-    }
-
-    fn finish(mut self) -> Result<Received<B>, DetailedError> {
-        match self.verifier.finish(|stretch| self.buffer.write(stretch)) {
-            Ok(written) => written?,
-            Err(Damaged) => return Ok(self.fail(CopyFault::Damaged)),
-        }
-        Ok(Received {
-            buffer: self.buffer,
-            fault: None,
-        })
-    }
-
-    fn fail(self, fault: CopyFault) -> Received<B> {
-        Received {
-            buffer: self.buffer,
-            fault: Some(fault),
-        }
     }
 }

@@ -2,15 +2,18 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _, stream};
+use tokio::sync::mpsc;
 use zephyrfs_runtime::panics::blocking;
 
 use super::id_check::IdCheck;
 use super::layout::{Layout, Piece, StoredChunk};
-use super::reader::{Pace, Reader, Sink};
+use super::reader::{Pace, Reader, Sink, in_task};
 use super::receive::ChunkBuffer;
 use super::verifier::Stretch;
 use crate::files::DetailedError;
@@ -22,28 +25,105 @@ pub type VerifiedBytes = BoxStream<'static, Result<Bytes, DetailedError>>;
 
 struct StreamSink {
     budget: Budget,
+    /// Offset of the first byte in the file. Only its chunk is passed on as it arrives, because the others are read ahead.
+    start: u64,
+    /// The chunk that ends at this offset is passed on only as a whole.
+    withheld_end: Option<u64>,
 }
 
 impl Sink for StreamSink {
-    type Output = Spool;
+    type Output = Arrival;
 
     fn pace(&self, largest_chunk: u64) -> Pace {
         Pace::InOrder(self.budget.chunks_ahead(largest_chunk))
     }
 
-    async fn take(&self, reader: &Reader, piece: Piece) -> Result<Spool, DetailedError> {
+    async fn take(&self, reader: &Reader, piece: Piece) -> Result<Arrival, DetailedError> {
         let chunk = piece.chunk();
-        let _memory = self.budget.transit(chunk.size).await?;
-        reader
-            .fetch_to_spool(chunk, piece.wanted.clone(), &self.budget)
-            .await
+        let (sender, early) = mpsc::channel(1);
+        let is_awaited = Arc::new(AtomicBool::new(false));
+        let mut buffer = SpoolBuffer::new(&self.budget, chunk.size, piece.wanted.clone());
+        if chunk.offset <= self.start && self.withheld_end != Some(chunk.offset + chunk.size) {
+            buffer.consumer = Some(Consumer {
+                sender,
+                is_waiting: Arc::clone(&is_awaited),
+            });
+        }
+        let reader = reader.clone();
+        let budget = self.budget.clone();
+        let rest = in_task(async move {
+            let chunk = piece.chunk();
+            let _memory = budget.transit(chunk.size).await?;
+            Ok(Box::pin(reader.fetch(chunk, buffer)).await?.spool)
+        });
+        Ok(Arrival {
+            early,
+            is_awaited,
+            rest: rest.boxed(),
+        })
     }
+}
+
+/// A piece that is being read. Its transfer never waits for the consumer.
+struct Arrival {
+    /// Proven content that the consumer has asked for before the end. It closes when the transfer ends.
+    early: mpsc::Receiver<Spool>,
+    is_awaited: Arc<AtomicBool>,
+    rest: BoxFuture<'static, Result<Spool, DetailedError>>,
+}
+
+impl Arrival {
+    fn into_stream(self) -> impl Stream<Item = Result<Spool, DetailedError>> + Send {
+        stream::unfold(Some(self), |arrival| async move {
+            let mut arrival = arrival?;
+            arrival.is_awaited.store(true, Ordering::Relaxed);
+            Some(match arrival.early.recv().await {
+                Some(spool) => (Ok(spool), Some(arrival)),
+                None => (arrival.rest.await, None),
+            })
+        })
+    }
+}
+
+/// The other end of an [`Arrival`].
+struct Consumer {
+    sender: mpsc::Sender<Spool>,
+    /// Otherwise the content stays in the spool, where the budget counts it.
+    is_waiting: Arc<AtomicBool>,
 }
 
 /// Keeps the wanted bytes of a chunk.
 struct SpoolBuffer {
     spool: Spool,
+    /// Begins with the first byte of the spool.
     wanted: Range<u64>,
+    /// The spool has bytes of a whole copy, which may turn out to be damaged.
+    has_unproven: bool,
+    consumer: Option<Consumer>,
+}
+
+impl SpoolBuffer {
+    fn new(budget: &Budget, chunk_size: u64, wanted: Range<u64>) -> Self {
+        Self {
+            spool: Spool::new(budget, chunk_size),
+            wanted,
+            has_unproven: false,
+            consumer: None,
+        }
+    }
+
+    fn lacking(&self) -> Range<u64> {
+        self.wanted.start + self.spool.size()..self.wanted.end
+    }
+
+    fn append(&mut self, Stretch { offset, bytes }: Stretch<'_>) -> Result<(), DetailedError> {
+        let lacking = self.lacking();
+        let end = lacking.end.saturating_sub(offset).min(bytes.len() as u64);
+        let start = lacking.start.saturating_sub(offset).min(end);
+        bytes.truncate(end as usize);
+        bytes.drain(..start as usize);
+        Ok(self.spool.append_blocking(bytes)?)
+    }
 }
 
 impl ChunkBuffer for SpoolBuffer {
@@ -51,15 +131,32 @@ impl ChunkBuffer for SpoolBuffer {
     // A small chunk fits in the last block of a spool.
     const ALWAYS_BLOCKS: bool = false;
 
-    fn write(&mut self, Stretch { offset, bytes }: Stretch<'_>) -> Result<(), DetailedError> {
-        if offset == 0 {
+    fn write(&mut self, stretch: Stretch<'_>) -> Result<(), DetailedError> {
+        self.has_unproven = true;
+        self.append(stretch)
+    }
+
+    fn write_proven(&mut self, stretch: Stretch<'_>) -> Result<(), DetailedError> {
+        self.append(stretch)?;
+        if let Some(consumer) = &self.consumer
+            && let Ok(slot) = consumer.sender.try_reserve()
+            && consumer.is_waiting.swap(false, Ordering::Relaxed)
+        {
+            self.wanted.start += self.spool.size();
+            slot.send(self.spool.take());
+        }
+        Ok(())
+    }
+
+    fn is_urgent(&self) -> bool {
+        self.consumer.is_some()
+    }
+
+    fn rewind(&mut self) -> Option<Range<u64>> {
+        if std::mem::take(&mut self.has_unproven) {
             self.spool.clear();
         }
-        let end = self.wanted.end.saturating_sub(offset).min(bytes.len() as u64);
-        let start = self.wanted.start.saturating_sub(offset).min(end);
-        bytes.truncate(end as usize);
-        bytes.drain(..start as usize);
-        Ok(self.spool.append_blocking(bytes)?)
+        Some(self.lacking())
     }
 }
 
@@ -81,8 +178,11 @@ impl Reader {
         };
         let sink = StreamSink {
             budget: budget.clone(),
+            start: range.start,
+            withheld_end: id_check.is_some().then_some(size),
         };
-        let mut chunks = self.read(layout, range, sink);
+        let arrivals = self.read(layout, range, sink);
+        let mut chunks = arrivals.map_ok(Arrival::into_stream).try_flatten().boxed();
         if let Some(id_check) = id_check {
             chunks = with_id_check(chunks, id_check, size);
         }
@@ -95,15 +195,16 @@ impl Reader {
             .boxed()
     }
 
-    /// Returns a stretch of one chunk, after the whole chunk has been verified.
+    /// Returns a verified stretch of one chunk.
     pub(in crate::files) async fn fetch_to_spool(
         &self,
         chunk: &StoredChunk,
         wanted: Range<u64>,
         budget: &Budget,
     ) -> Result<Spool, DetailedError> {
-        let spool = Spool::new(budget, chunk.size);
-        let filled = self.fetch(chunk, SpoolBuffer { spool, wanted }).await?;
+        let filled = self
+            .fetch(chunk, SpoolBuffer::new(budget, chunk.size, wanted))
+            .await?;
         Ok(filled.spool)
     }
 }
@@ -162,13 +263,16 @@ mod tests {
     #[tokio::test]
     async fn buffer_keeps_only_the_wanted_bytes_of_the_last_attempt() {
         for (wanted, expected) in [(0..9, "abcdefghi"), (2..7, "cdefg"), (4..5, "e"), (6..9, "ghi")] {
-            let mut buffer = SpoolBuffer {
-                spool: spool(),
-                wanted,
-            };
-            for (offset, text) in [(0, "XXX"), (3, "XXXXX"), (0, "abc"), (3, "def"), (6, "ghi")] {
-                let bytes = &mut text.as_bytes().to_vec();
-                buffer.write(Stretch { offset, bytes }).unwrap();
+            let mut buffer = SpoolBuffer::new(&Budget::new(BudgetSizes::PIPE_OUTPUT), 9, wanted.clone());
+            for attempt in [
+                &[(0, "XXX"), (3, "XXXXX")][..],
+                &[(0, "abc"), (3, "def"), (6, "ghi")],
+            ] {
+                assert_eq!(buffer.rewind(), Some(wanted.clone()));
+                for &(offset, text) in attempt {
+                    let bytes = &mut text.as_bytes().to_vec();
+                    buffer.write(Stretch { offset, bytes }).unwrap();
+                }
             }
             assert_eq!(buffer.spool.into_bytes().await.unwrap(), expected);
         }

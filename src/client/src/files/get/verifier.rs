@@ -1,4 +1,4 @@
-//! Verifies and decrypts the bytes of one copy as they arrive. It does no I/O.
+//! Verifies and decrypts the bytes of a whole copy as they arrive. It does no I/O.
 
 use blake3::{Hash, Hasher};
 use zephyrfs_cipher::{EncryptionKey, FRAME, TAG};
@@ -45,9 +45,14 @@ impl Verifier {
         self.pending.len()
     }
 
+    /// Returns the number of bytes that have been added.
+    pub(super) fn received(&self) -> u64 {
+        self.hasher.count() + self.pending.len() as u64
+    }
+
     /// Returns false if this many further bytes would make the copy too long.
     pub(super) fn accepts(&self, length: usize) -> bool {
-        self.hasher.count() + (self.pending.len() + length) as u64 <= self.stored_size
+        self.received() + length as u64 <= self.stored_size
     }
 
     pub(super) fn add(&mut self, bytes: &[u8]) {

@@ -227,6 +227,17 @@ fn audit_reads_a_stored_copy_or_tests_a_doubted_address() {
 }
 
 #[test]
+fn most_audits_go_to_another_holder() {
+    let nodes = four_stores([store("a")]);
+    let verifier = |seed: u64| {
+        let sample = vec![("chunk".into(), chunk(&[("a", Stored), ("d", Stored)]))];
+        let plans = round(&nodes, 0).plan(&"a".into(), &[], sample, || seed << 32);
+        plans[0].verifier.to_string()
+    };
+    assert_eq!((0..8).map(verifier).collect::<String>(), "bddddddd");
+}
+
+#[test]
 fn nodes_are_listed_after_an_upgrade_and_compared_once_after_a_pause() {
     let cluster = ClusterRow {
         tracked_since: Some(seconds_ago(5_000)),

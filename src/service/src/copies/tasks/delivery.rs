@@ -284,6 +284,7 @@ fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> 
         size: row.size.to_wire().cast_unsigned(),
         sources,
         deadline: task.deadline.as_unix_seconds(),
+        is_audit: task.kind == TaskKind::Verify && task.source.is_none(),
     })
 }
 
