@@ -47,6 +47,7 @@ struct Derived {
     id: String,
     cipher: [u8; 32],
     mac: hmac::Key,
+    boundaries: [u8; 32],
 }
 
 /// A problem with a key or with encrypted content. The texts contain no secret.
@@ -103,7 +104,10 @@ impl EncryptionKey {
         };
         let mut cipher = [0; 32];
         cipher.copy_from_slice(expand("cipher").as_ref());
+        let mut boundaries = [0; 32];
+        boundaries.copy_from_slice(expand("boundaries").as_ref());
         Self(Arc::new(Derived {
+            boundaries,
             id: hex(&expand("id").as_ref()[..8]),
             cipher,
             mac: hmac::Key::new(hmac::HMAC_SHA256, expand("mac").as_ref()),
@@ -113,6 +117,12 @@ impl EncryptionKey {
     /// Returns the id of the key, which is not secret.
     pub fn id(&self) -> &str {
         &self.0.id
+    }
+
+    /// Returns the secret that decides where content-defined chunks end. It reveals nothing about the other derived keys.
+    #[doc(hidden)]
+    pub fn boundary_secret(&self) -> &[u8; 32] {
+        &self.0.boundaries
     }
 
     /// Encrypts a chunk, or a part of one that begins with a frame.

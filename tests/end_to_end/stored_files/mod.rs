@@ -1,6 +1,7 @@
 //! Real files on real storage nodes, while things go wrong.
 
 mod busy_nodes;
+mod changed_files;
 mod chaos;
 mod daily_use;
 mod disks;

@@ -76,6 +76,10 @@ pub(crate) struct PutArgs {
     /// Size of each chunk except the last, at most 1GiB [default: 4MiB, or more for very large files]
     #[arg(long, value_name = "SIZE", value_parser = chunk_size)]
     chunk_size: Option<ByteSize>,
+    /// End chunks where the content has a certain pattern, so that a changed file sends little more than its changes.
+    /// --chunk-size then limits the largest chunk
+    #[arg(long)]
+    content_defined_chunks: bool,
 }
 
 impl PutArgs {
@@ -118,6 +122,7 @@ impl PutArgs {
         let mut options = StoreOptions::default();
         options.durability = self.durability.map(usize::from);
         options.chunk_size = self.chunk_size.map(|size| size.as_u64());
+        options.content_defined_chunks = self.content_defined_chunks;
         options.mirror = self.delete;
         options.dry_run = self.dry_run;
         options.keep_encrypted = !self.allow_unencrypted;

@@ -14,6 +14,7 @@ use blake3::{Hash, Hasher};
 use zephyrfs_cipher::{EncryptionKey, FRAME};
 
 use super::TransferError;
+use super::boundaries::{Boundaries, CONTENT_DEFINED_SIZES};
 
 /// The highest limit that a coordinator can be configured with (`limits.max_chunks_per_file`).
 const MAX_CHUNKS: u64 = 1 << 20;
@@ -42,7 +43,7 @@ pub struct Chunk {
     pub id: Hash,
     /// Hash of its content.
     pub hash: Hash,
-    /// Bytes. Only the last chunk may be smaller than the chunk size.
+    /// Bytes. From [`read`], only the last chunk may be smaller than the chunk size.
     pub size: u64,
 }
 
@@ -56,19 +57,33 @@ pub fn read(
     progress: impl FnMut(u64, u64),
 ) -> Result<ChunkedFile, TransferError> {
     let metadata = fs::metadata(path).map_err(|source| cannot_read(path, source))?;
-    let format = ChunkFormat {
-        chunk_size,
-        key: None,
-    };
+    let format = ChunkFormat::fixed(chunk_size, None);
     read_known(path, &metadata, format, Appends::Refuse, progress)
 }
 
 /// The form in which content is stored.
 #[derive(Clone, Copy)]
 pub(super) struct ChunkFormat<'k> {
-    /// Bytes of content in each chunk but the last.
+    /// Bytes of content in each chunk but the last, or else in the largest one.
     pub(super) chunk_size: u64,
+    /// The user wants boundaries that follow the content.
+    pub(super) is_content_defined: bool,
     pub(super) key: Option<&'k EncryptionKey>,
+}
+
+impl<'k> ChunkFormat<'k> {
+    pub(super) const fn fixed(chunk_size: u64, key: Option<&'k EncryptionKey>) -> Self {
+        Self {
+            chunk_size,
+            is_content_defined: false,
+            key,
+        }
+    }
+
+    /// The chunks of very large files have a fixed size nevertheless.
+    pub(super) fn follows_content(self) -> bool {
+        self.is_content_defined && CONTENT_DEFINED_SIZES.contains(&self.chunk_size)
+    }
 }
 
 /// The treatment of bytes that another process appends while a file is read.
@@ -178,14 +193,15 @@ fn hash_chunks(
     format: ChunkFormat<'_>,
     progress: impl FnMut(u64),
 ) -> io::Result<ChunkedFile> {
+    let reader = Boundaries::new(reader, format);
     match format.key {
-        Some(key) => split_encrypted(reader, format.chunk_size, key),
-        None => split(reader, format.chunk_size, progress),
+        Some(key) => split_encrypted(reader, key),
+        None => split(reader, progress),
     }
 }
 
 /// Describes the encrypted chunks. The hash of the whole stays zero, because such a file has a seal instead.
-fn split_encrypted(mut reader: impl Read, chunk_size: u64, key: &EncryptionKey) -> io::Result<ChunkedFile> {
+fn split_encrypted(mut reader: Boundaries<impl Read>, key: &EncryptionKey) -> io::Result<ChunkedFile> {
     let mut file = ChunkedFile {
         size: 0,
         hash: [0; 32].into(),
@@ -194,6 +210,7 @@ fn split_encrypted(mut reader: impl Read, chunk_size: u64, key: &EncryptionKey) 
     let mut frame = Vec::new();
     loop {
         let mut hasher = Hasher::new();
+        let chunk_size = reader.next_size()?;
         let mut chunk = (&mut reader).take(chunk_size);
         loop {
             frame.clear();
@@ -215,7 +232,7 @@ fn split_encrypted(mut reader: impl Read, chunk_size: u64, key: &EncryptionKey) 
     }
 }
 
-fn split(mut reader: impl Read, chunk_size: u64, mut progress: impl FnMut(u64)) -> io::Result<ChunkedFile> {
+fn split(mut reader: Boundaries<impl Read>, mut progress: impl FnMut(u64)) -> io::Result<ChunkedFile> {
     let mut buffer = Vec::new();
     let mut file_hasher = Hasher::new();
     let mut chunks = Vec::new();
@@ -223,6 +240,7 @@ fn split(mut reader: impl Read, chunk_size: u64, mut progress: impl FnMut(u64)) 
     let mut size = 0_u64;
     loop {
         let mut hasher = Hasher::new();
+        let chunk_size = reader.next_size()?;
         let mut filled = 0;
         while filled < chunk_size {
             // Doubling keeps the parts aligned, which BLAKE3 needs for its full speed.
@@ -287,7 +305,7 @@ mod tests {
     use std::io::{self, Read, Write};
     use std::time::{Duration, SystemTime};
 
-    use super::{Appends, ChunkFormat, ChunkedFile, TransferError, read, read_known, split};
+    use super::{Appends, ChunkFormat, ChunkedFile, TransferError, hash_chunks, read, read_known};
 
     fn sizes(content: &ChunkedFile) -> Vec<u64> {
         content.chunks.iter().map(|chunk| chunk.size).collect()
@@ -356,19 +374,25 @@ mod tests {
             }
         }
         let bytes = bytes(1000);
-        let expected = split(bytes.as_slice(), 64, |_| {}).unwrap();
-        assert_eq!(split(SlowReader(&bytes, false), 64, |_| {}).unwrap(), expected);
+        let expected = hash_chunks(bytes.as_slice(), ChunkFormat::fixed(64, None), |_| {}).unwrap();
+        assert_eq!(
+            hash_chunks(SlowReader(&bytes, false), ChunkFormat::fixed(64, None), |_| {}).unwrap(),
+            expected
+        );
     }
 
     #[test]
     fn repeated_chunks_have_the_same_hash_but_unique_ids() {
-        let content = split([b'x'; 1000].as_slice(), 100, |_| {}).unwrap();
+        let content = hash_chunks([b'x'; 1000].as_slice(), ChunkFormat::fixed(100, None), |_| {}).unwrap();
         let ids: HashSet<_> = content.chunks.iter().map(|chunk| chunk.id).collect();
         assert_eq!(ids.len(), 10);
         let hash = blake3::hash(&[b'x'; 100]);
         assert!(content.chunks.iter().all(|chunk| chunk.hash == hash));
         assert_eq!(content.chunks[0].id, hash);
-        assert_eq!(split([b'x'; 1000].as_slice(), 100, |_| {}).unwrap(), content);
+        assert_eq!(
+            hash_chunks([b'x'; 1000].as_slice(), ChunkFormat::fixed(100, None), |_| {}).unwrap(),
+            content
+        );
     }
 
     #[test]
@@ -448,10 +472,7 @@ mod tests {
             log.as_file().write_all_at(b"line", 0).unwrap();
             let write = |_, _| log.as_file().write_all_at(b"more", offset).unwrap();
             let metadata = log.as_file().metadata().unwrap();
-            let format = ChunkFormat {
-                chunk_size: 100,
-                key: None,
-            };
+            let format = ChunkFormat::fixed(100, None);
             let read = read_known(log.path(), &metadata, format, Appends::LeaveOut, write);
             assert_eq!(
                 read.ok().map(|content| content.hash),

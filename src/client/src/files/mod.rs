@@ -2,6 +2,7 @@
 
 mod attributes;
 mod backoff;
+mod boundaries;
 mod budget;
 pub mod chunking;
 mod copy;

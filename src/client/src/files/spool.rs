@@ -136,7 +136,7 @@ impl Spool {
     }
 
     /// Like [`Self::push`], for a thread that may block.
-    fn push_blocking(&mut self, mut bytes: &[u8]) -> Result<(), SpoolError> {
+    pub(super) fn push_blocking(&mut self, mut bytes: &[u8]) -> Result<(), SpoolError> {
         while !bytes.is_empty() {
             if let Some(write) = self.close_full_block()? {
                 write.run()?;

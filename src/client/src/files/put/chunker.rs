@@ -7,6 +7,7 @@ use std::path::Path;
 
 use zephyrfs_proto::coordinator::UploadLimits;
 
+use crate::files::boundaries::SPREAD;
 use crate::files::budget::SEGMENT_IN_MEMORY;
 use crate::{MAX_CHUNK, TransferError};
 
@@ -98,6 +99,8 @@ pub(super) struct Chunker {
     chosen: Option<u64>,
     max_chunk_size: u64,
     max_chunks: u64,
+    /// Expected number of chunks in content of the chunk size.
+    density: u64,
     /// Bytes and chunks that have been cut.
     bytes: u64,
     chunks: u64,
@@ -110,6 +113,7 @@ impl Chunker {
             chosen,
             max_chunk_size: limits.max_chunk_size.unsigned_abs().clamp(1, MAX_CHUNK),
             max_chunks: limits.max_chunks.unsigned_abs().max(1),
+            density: 1,
             bytes: 0,
             chunks: 0,
         }
@@ -123,9 +127,13 @@ impl Chunker {
         path: &Path,
         size: u64,
         chosen: Option<u64>,
+        is_content_defined: bool,
         limits: &UploadLimits,
     ) -> Result<Self, TransferError> {
-        let chunker = Self::new(Schedule::File { size }, chosen, limits);
+        let chunker = Self {
+            density: if is_content_defined { SPREAD } else { 1 },
+            ..Self::new(Schedule::File { size }, chosen, limits)
+        };
         let in_largest_chunks = chunker.max_chunk_size.saturating_mul(chunker.max_chunks);
         let max_size = limits.max_file_size.unsigned_abs().min(in_largest_chunks);
         if size > max_size {
@@ -134,7 +142,7 @@ impl Chunker {
                 path.display()
             )));
         }
-        let min_chunk_size = size.div_ceil(chunker.max_chunks);
+        let min_chunk_size = size.saturating_mul(chunker.density).div_ceil(chunker.max_chunks);
         if chosen.is_some_and(|chosen| chosen < min_chunk_size) {
             return Err(TransferError::TooManyChunks {
                 path: path.to_owned(),
@@ -148,7 +156,7 @@ impl Chunker {
     pub(super) fn next_cut(&self) -> Cut {
         match self.schedule {
             Schedule::File { size } => Cut {
-                chunk_size: self.chosen_or(self.for_known_size(size)),
+                chunk_size: self.chosen_or(self.for_known_size(size.saturating_mul(self.density))),
                 segment_size: size,
             },
             Schedule::Pipe => {
@@ -179,7 +187,12 @@ impl Chunker {
     /// # Errors
     /// If a pipe has more chunks than a file may have. Its user can choose larger ones.
     pub(super) fn advance(&mut self, bytes: u64) -> Result<(), TransferError> {
-        self.chunks += bytes.div_ceil(self.next_cut().chunk_size);
+        self.advance_by(bytes, bytes.div_ceil(self.next_cut().chunk_size))
+    }
+
+    /// Like [`Self::advance`], for a segment whose chunks may differ in size.
+    pub(super) fn advance_by(&mut self, bytes: u64, chunks: u64) -> Result<(), TransferError> {
+        self.chunks += chunks;
         self.bytes += bytes;
         if self.schedule == Schedule::Pipe && self.chunks > self.max_chunks {
             return Err(TransferError::Rejected(format!(
@@ -272,7 +285,7 @@ mod tests {
             (50 * MIB, None, limits(10, GIB), vec![(10, 5 * MIB)]),
             (3 * MIB, None, limits(10, MIB), vec![(3, MIB)]),
         ] {
-            let chunker = Chunker::for_file("f".as_ref(), size, chosen, &limits).unwrap();
+            let chunker = Chunker::for_file("f".as_ref(), size, chosen, false, &limits).unwrap();
             assert_eq!(cut(chunker, size), [expected, vec![(1, size)]], "{size}");
         }
     }
@@ -328,7 +341,7 @@ mod tests {
 
     #[test]
     fn content_that_the_coordinator_would_refuse_is_not_cut() {
-        let file = |size, chosen| Chunker::for_file("f".as_ref(), size, chosen, &default_limits());
+        let file = |size, chosen| Chunker::for_file("f".as_ref(), size, chosen, false, &default_limits());
         assert!(matches!(file(1 << 50, None), Err(TransferError::Rejected(_))));
         assert!(matches!(
             file(MIB, Some(1)),
@@ -336,6 +349,12 @@ mod tests {
                 min_chunk_size: 32,
                 ..
             })
+        ));
+        let content_defined =
+            Chunker::for_file("f".as_ref(), 60 * GIB, Some(4 << 20), true, &default_limits());
+        assert!(matches!(
+            content_defined,
+            Err(TransferError::TooManyChunks { .. })
         ));
         let mut pipe = Chunker::new(Schedule::Pipe, Some(10), &limits(4, GIB));
         pipe.advance(40).unwrap();

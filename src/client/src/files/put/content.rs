@@ -36,18 +36,20 @@ pub(super) struct HashedFile {
     pub(super) hash: String,
     pub(super) attributes: Option<FileAttributes>,
     pub(super) chunks: Arc<[Chunk]>,
+    /// The offset at which the content of each chunk ends.
+    ends: Arc<[u64]>,
 }
 
 impl HashedFile {
     /// Reads a file and hashes its chunks. It blocks.
-    pub(super) fn read(
-        file: LocalFile,
-        chunk_size: u64,
-        key: Option<&EncryptionKey>,
-    ) -> Result<Self, TransferError> {
+    pub(super) fn read(file: LocalFile, format: ChunkFormat<'_>) -> Result<Self, TransferError> {
         // Folders and links have no content to encrypt.
-        let key = if file.kind() == Kind::File { key } else { None };
-        let format = ChunkFormat { chunk_size, key };
+        let key = if file.kind() == Kind::File {
+            format.key
+        } else {
+            None
+        };
+        let format = ChunkFormat { key, ..format };
         let mut attributes = None;
         let content = match &file.source {
             Source::Memory(bytes) => chunking::of_reader(&file.path, &bytes[..], file.size, format)?,
@@ -65,8 +67,7 @@ impl HashedFile {
     pub(super) fn of_segment(
         id: &str,
         content: &Spool,
-        chunk_size: u64,
-        key: Option<&EncryptionKey>,
+        format: ChunkFormat<'_>,
     ) -> Result<Self, TransferError> {
         let file = LocalFile {
             path: id.into(),
@@ -74,9 +75,8 @@ impl HashedFile {
             id: Some(id.to_owned()),
             size: content.size(),
         };
-        let format = ChunkFormat { chunk_size, key };
         let content = chunking::of_reader(&file.path, content.reader(), file.size, format)?;
-        Ok(Self::new(file, content, None, key))
+        Ok(Self::new(file, content, None, format.key))
     }
 
     pub(super) fn with_source(self, source: Source) -> Self {
@@ -96,7 +96,12 @@ impl HashedFile {
             Some(_) => escape(local_name),
             None => local_name.to_string_lossy().into_owned(),
         };
+        let ends = content.chunks.iter().scan(0, |end, chunk| {
+            *end += content_size(key, chunk.size);
+            Some(*end)
+        });
         Self {
+            ends: ends.collect(),
             path: file.path,
             source: file.source,
             key: key.cloned(),
@@ -131,10 +136,8 @@ impl HashedFile {
         position: usize,
         slice_size: u64,
     ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
-        let key = self.key.as_ref();
-        // All chunks but the last have the size of the first.
-        let start = position as u64 * content_size(key, self.chunks[0].size);
-        let end = start + content_size(key, self.chunks[position].size);
+        let end = self.ends[position];
+        let start = end - content_size(self.key.as_ref(), self.chunks[position].size);
         let origin = Arc::new(ContentOrigin {
             path: self.path.clone(),
             source: self.source.clone(),

@@ -84,6 +84,9 @@ pub struct StoreOptions {
     pub durability: Option<usize>,
     /// As in [`PutOptions`].
     pub chunk_size: Option<u64>,
+    /// End chunks where the content has a certain pattern, so that a file with an insertion shares most chunks with its
+    /// earlier version. The chunk size is then that of the largest chunk, and must be 4 KiB to 32 MiB.
+    pub content_defined_chunks: bool,
     /// Delete the stored files that the local folders lack, unless they are excluded or anything fails.
     pub mirror: bool,
     /// Change nothing, and report what would happen.

@@ -19,6 +19,7 @@ use super::writer::Writer;
 use crate::files::DetailedError;
 use crate::files::budget::{Budget, BudgetSizes};
 use crate::files::chunking::Chunk;
+use crate::files::chunking::ChunkFormat;
 use crate::files::get::{ChunkOwner, Reader, StoredChunk};
 use crate::files::keys::{content_size, file_hash};
 use crate::{ApiError, Outcome, StatusCode};
@@ -292,7 +293,7 @@ async fn read_back(writer: &Writer, file_id: &str, weak: WeakChunk) -> Result<Ha
 
     let file_id = file_id.to_owned();
     blocking(move || {
-        let segment = HashedFile::of_segment(&file_id, &content, size, key.as_ref())?;
+        let segment = HashedFile::of_segment(&file_id, &content, ChunkFormat::fixed(size, key.as_ref()))?;
         Ok(segment.with_source(Source::Spool(content.into())))
     })
     .await?

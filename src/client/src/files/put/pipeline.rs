@@ -24,6 +24,7 @@ use super::upload::Upload;
 use super::writer::Writer;
 use crate::files::DetailedError;
 use crate::files::attributes::Kind;
+use crate::files::chunking::ChunkFormat;
 use crate::files::names::unescape;
 use crate::{Outcome, Report, TransferError};
 
@@ -104,9 +105,15 @@ impl<'w> Pipeline<'w> {
             jobs.push((file, chunker));
         }
         let key = self.writer.key().cloned();
+        let is_content_defined = self.writer.options.content_defined_chunks;
         let read_all = move || {
             let read = |(file, chunker): (LocalFile, Result<Chunker, TransferError>)| {
-                HashedFile::read(file, chunker?.next_cut().chunk_size, key.as_ref())
+                let format = ChunkFormat {
+                    chunk_size: chunker?.next_cut().chunk_size,
+                    is_content_defined,
+                    key: key.as_ref(),
+                };
+                HashedFile::read(file, format)
             };
             jobs.into_iter().map(read).collect::<Vec<_>>()
         };
@@ -143,7 +150,14 @@ impl<'w> Pipeline<'w> {
                 limits = self.writer.limits_for(id).await?;
             }
         }
-        Chunker::for_file(&file.path, file.size, self.writer.options.chunk_size, &limits)
+        let options = &self.writer.options;
+        Chunker::for_file(
+            &file.path,
+            file.size,
+            options.chunk_size,
+            options.content_defined_chunks,
+            &limits,
+        )
     }
 
     /// Returns `None`, and records that, if a write would change nothing.

@@ -23,6 +23,7 @@ use super::writer::Writer;
 use crate::files::DetailedError;
 use crate::files::attributes::Kind;
 use crate::files::budget::{Budget, BudgetSizes};
+use crate::files::chunking::ChunkFormat;
 use crate::files::get::{ChunkOwner, Layout, Reader, VerifiedBytes};
 use crate::files::key_usage::{KeyUse, visit_current};
 use crate::files::keys::content_size;
@@ -221,7 +222,8 @@ impl Rotation<'_> {
         let id = file.file_id.clone();
         let key = self.key.clone();
         let hash = move || {
-            let segment = HashedFile::of_segment(&id, &spool, cut.chunk_size, Some(&key))?;
+            let segment =
+                HashedFile::of_segment(&id, &spool, ChunkFormat::fixed(cut.chunk_size, Some(&key)))?;
             Ok::<_, TransferError>(segment.with_source(Source::Spool(Arc::new(spool))))
         };
         let mut segment = blocking(hash).await??;

@@ -4,6 +4,7 @@
 //! segment travels to the nodes while the next one arrives. [`Parts`] joins them.
 
 use std::collections::HashMap;
+use std::io::Read as _;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
@@ -19,8 +20,10 @@ use super::local_files::Source;
 use super::parts::Parts;
 use super::writer::{Writer, require_compositions};
 use crate::files::DetailedError;
+use crate::files::boundaries::{Boundaries, CONTENT_DEFINED_SIZES};
 use crate::files::budget::{Budget, SEGMENT_IN_MEMORY};
-use crate::files::spool::Spool;
+use crate::files::chunking::ChunkFormat;
+use crate::files::spool::{Spool, SpoolError};
 use crate::{Files, Outcome, TransferError};
 
 /// The state that the existing file must have for a write to take effect.
@@ -208,8 +211,11 @@ impl StreamWriter {
     ) {
         let mut chunker = Chunker::new(schedule, self.writer.options.chunk_size, self.limits());
         let mut stream_hasher = Box::<blake3::Hasher>::default();
+        let mut open_chunk = Vec::new();
         while let Ok(slot) = ready.reserve().await {
-            let read = self.read_segment(source, &mut chunker, stream_hasher).await;
+            let read = self
+                .read_segment(source, &mut chunker, &mut open_chunk, stream_hasher)
+                .await;
             let continued = match &read {
                 Ok(segment) if segment.ending.is_none() => Some(segment.stream_hasher.clone()),
                 _ => None,
@@ -222,18 +228,64 @@ impl StreamWriter {
         }
     }
 
+    /// `open_chunk` has the content after the last boundary so far. It is empty unless the boundaries follow the content.
     async fn read_segment<S: StreamSource>(
         &self,
         source: &mut S,
         chunker: &mut Chunker,
+        open_chunk: &mut Vec<u8>,
         stream_hasher: Box<blake3::Hasher>,
     ) -> Result<HashedSegment, S::Error> {
         let cut = chunker.next_cut();
-        let segment = source.next_segment(cut.segment_size).await?;
+        let mut segment = source
+            .next_segment(cut.segment_size - open_chunk.len() as u64)
+            .await?;
+        if self.writer.options.content_defined_chunks {
+            let start = std::mem::take(open_chunk);
+            (segment, *open_chunk) = self.align(start, segment, cut.chunk_size).await?;
+        }
+        let hashed = self.hash(segment, cut.chunk_size, stream_hasher).await?;
         chunker
-            .advance(segment.content.size())
+            .advance_by(hashed.file.size, hashed.file.chunks.len() as u64)
             .map_err(DetailedError::from)?;
-        Ok(self.hash(segment, cut.chunk_size, stream_hasher).await?)
+        Ok(hashed)
+    }
+
+    /// Puts `start` before a segment, and takes off the content after its last boundary. Otherwise each segment would end at a
+    /// fixed offset, where an insertion changes two more chunks.
+    async fn align(
+        &self,
+        start: Vec<u8>,
+        segment: Segment,
+        chunk_size: u64,
+    ) -> Result<(Segment, Vec<u8>), DetailedError> {
+        let key = self.writer.key().cloned();
+        let mut content = Spool::new(&self.budget, start.len() as u64 + segment.content.size());
+        let aligning = move || {
+            // Larger chunks have a fixed size, and so has their segment. It only passes through here, in pieces.
+            let is_content_defined = CONTENT_DEFINED_SIZES.contains(&chunk_size);
+            let format = ChunkFormat {
+                chunk_size: chunk_size.min(*CONTENT_DEFINED_SIZES.end()),
+                is_content_defined,
+                key: key.as_ref(),
+            };
+            let mut reader = Boundaries::new(start.as_slice().chain(segment.content.reader()), format);
+            let mut open_chunk = Vec::new();
+            loop {
+                let size = reader.next_size()?;
+                if ((&mut reader).take(size).read_to_end(&mut open_chunk)? as u64) < size {
+                    break;
+                }
+                content.push_blocking(&open_chunk)?;
+                open_chunk.clear();
+            }
+            if segment.ending.is_some() {
+                content.push_blocking(&std::mem::take(&mut open_chunk))?;
+            }
+            let ending = segment.ending;
+            Ok::<_, SpoolError>((Segment { content, ending }, open_chunk))
+        };
+        Ok(blocking(aligning).await??)
     }
 
     async fn hash(
@@ -246,6 +298,7 @@ impl StreamWriter {
         let id = self.id.clone();
         let key = self.writer.key().cloned();
         let attributes = self.attributes.clone();
+        let is_content_defined = self.writer.options.content_defined_chunks;
         // Encryption needs a frame of content and its encrypted copy.
         let _memory = match key {
             Some(_) => self.budget.transit(2 * content.size().min(FRAME as u64)).await?,
@@ -255,7 +308,12 @@ impl StreamWriter {
             content.for_each_block(|block| {
                 stream_hasher.update(block);
             })?;
-            let mut file = HashedFile::of_segment(&id, &content, chunk_size, key.as_ref())?;
+            let format = ChunkFormat {
+                chunk_size,
+                is_content_defined,
+                key: key.as_ref(),
+            };
+            let mut file = HashedFile::of_segment(&id, &content, format)?;
             file.attributes = attributes;
             Ok(HashedSegment {
                 file,

@@ -6,6 +6,7 @@ use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_proto::coordinator::UploadLimits;
 
 use super::{StoreOptions, registration};
+use crate::files::boundaries::CONTENT_DEFINED_SIZES;
 use crate::files::keys::content_size;
 use crate::files::transfer::Transfer;
 use crate::{ApiError, Files, IdempotencyKey, MAX_CHUNK, StatusCode, TransferError};
@@ -40,6 +41,14 @@ impl Writer {
     ) -> Result<Self, TransferError> {
         if options.durability == Some(0) || !matches!(options.chunk_size, None | Some(1..=MAX_CHUNK)) {
             let rule = "the durability must be at least 1, and the chunk size 1 byte to 1 GiB";
+            return Err(TransferError::Invalid(rule.to_owned()));
+        }
+        if options.content_defined_chunks
+            && options
+                .chunk_size
+                .is_some_and(|size| !CONTENT_DEFINED_SIZES.contains(&size))
+        {
+            let rule = "with content-defined chunks, the chunk size must be 4 KiB to 32 MiB";
             return Err(TransferError::Invalid(rule.to_owned()));
         }
         let transfer = Transfer::new(files);
