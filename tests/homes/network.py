@@ -130,6 +130,10 @@ class Home(Site):
         for port in ports:
             self._add_rule("inbound", f"{source} ip daddr @public_ips tcp dport {port} dnat ip to {host.ip}")
 
+    def stop_forwarding(self):
+        """Connections that are open continue, as in most routers."""
+        self.edge.run(["nft", "flush chain inet home inbound"])
+
     def open_ipv6(self, host, port):
         self._add_rule("firewall", f"ip6 daddr {host.ipv6} tcp dport {port} accept")
 

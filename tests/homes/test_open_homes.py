@@ -105,3 +105,15 @@ def test_network_within_one_lan_is_healthy(internet):
     assert "nodes_local" not in cluster.problems()
     for node in nodes:
         assert "advice" not in node.record()
+
+
+def test_old_connections_do_not_hide_that_a_forwarding_was_removed(internet, cluster):
+    ben, _, _ = open_volunteers(cluster, "ben", "cat", "dan")
+    User(cluster, at_home(internet, "ana")).put("photos", random_files(), "--durability=3")
+    cluster.wait_until_two_nodes_may_fail()
+    wait_for(lambda: {"cat", "dan"} & set(ben.record()["routes"][0]["reached_by"]), pause=1)
+
+    ben.host.site.stop_forwarding()
+    wait_for(cluster.problems, lambda found: ben.id in found.get("nodes_unreachable", ""), pause=1)
+    assert "any 2 nodes" not in cluster.status().may_fail
+    assert "forward" in ben.record()["advice"]

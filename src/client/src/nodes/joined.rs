@@ -87,6 +87,7 @@ impl Pool {
         let mut builder = Client::builder(TokioExecutor::new());
         builder
             .pool_timer(TokioTimer::new())
+            .pool_max_idle_per_host(keeping.max_idle)
             .pool_idle_timeout(keeping.idle_timeout);
         Self(builder.build(BoxCloneSyncService::new(connect)))
     }

@@ -161,6 +161,22 @@ impl NodeClient {
         Self { timeout, ..self }
     }
 
+    /// Returns a client that opens a connection for each request. Call it last, because a ticket can choose other connections.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_reuse(mut self) -> Self {
+        self.pools.stop_reuse();
+        if let Pass::Legacy {
+            certified: Some(pools),
+            ..
+        } = &mut self.pass
+        {
+            pools.stop_reuse();
+        }
+        self.batches = Arc::default();
+        self
+    }
+
     /// Returns a client whose legacy access is that of a token.
     pub(crate) fn for_caller(&self, token: Option<Token>) -> Self {
         Self {
@@ -566,7 +582,7 @@ struct NodeRequest<'c> {
 impl NodeRequest<'_> {
     /// Sends the request, and once more if its connection turns out to be dead. All requests to nodes can be repeated.
     async fn send(self) -> Result<Response, TransportError> {
-        let Pools { lasting, fresh } = self.pools;
+        let Pools { lasting, fresh, .. } = self.pools;
         if let Some(copy) = self.builder.try_clone() {
             let pool = if self.is_large { fresh } else { lasting };
             match pool.send(copy).await {

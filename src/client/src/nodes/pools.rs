@@ -1,4 +1,4 @@
-//! The two pools of connections to a node.
+//! The pools of connections to a node.
 //!
 //! A connection that was idle may be dead, because a router has forgotten it or has a new address. A short timeout for
 //! acknowledgements finds that out, but would also end a large upload to a node that reads slowly.
@@ -18,6 +18,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Keeping {
     pub(super) idle_timeout: Duration,
+    pub(super) max_idle: usize,
     pub(super) ack_timeout: Option<Duration>,
 }
 
@@ -27,6 +28,8 @@ pub(super) struct Pools {
     pub(super) lasting: Http,
     /// For second attempts and large uploads. Its connections have just worked.
     pub(super) fresh: Http,
+    /// Keeps no connection.
+    single_use: Http,
 }
 
 impl Pools {
@@ -34,13 +37,26 @@ impl Pools {
         Ok(Self {
             lasting: create(Keeping {
                 idle_timeout: Duration::from_secs(90),
+                max_idle: usize::MAX,
                 ack_timeout: Some(ACK_TIMEOUT),
             })?,
             fresh: create(Keeping {
                 idle_timeout: Duration::from_secs(1),
+                max_idle: usize::MAX,
+                ack_timeout: None,
+            })?,
+            single_use: create(Keeping {
+                idle_timeout: Duration::from_secs(1),
+                max_idle: 0,
                 ack_timeout: None,
             })?,
         })
+    }
+
+    /// Opens a connection for each request from now on.
+    pub(super) fn stop_reuse(&mut self) {
+        self.lasting = self.single_use.clone();
+        self.fresh = self.single_use.clone();
     }
 
     /// Connects to the host in the URL of each request.
@@ -53,6 +69,7 @@ impl Pools {
                 .connect_timeout(CONNECT_TIMEOUT)
                 .dns_resolver(Resolver(CONNECT_TIMEOUT))
                 .pool_idle_timeout(keeping.idle_timeout)
+                .pool_max_idle_per_host(keeping.max_idle)
                 .user_agent(user_agent);
             #[cfg(target_os = "linux")]
             let builder = builder.tcp_user_timeout(keeping.ack_timeout);

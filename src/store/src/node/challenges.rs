@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use blake3::Hash;
 use rand::RngExt as _;
-use zephyrfs_client::agent::Storage as _;
 use zephyrfs_client::proofs::{Challenge, ProofCheck, ProvenRange};
 use zephyrfs_client::{NodeClient, NodeError};
 use zephyrfs_proto::task::{Source, Task};
@@ -48,10 +47,12 @@ impl Examination {
     }
 
     /// Like [`check_content`], for the copy on a node.
-    pub(super) async fn put_to(&self, node: &Node, source: &Source) -> Result<Option<String>, NodeError> {
-        let id = self.id.to_string();
-        let nodes = node.links().reader(&id, source).await?;
-        let chunk = NodeClient::on_node(&id, &source.node_id);
+    pub(super) async fn put_to(
+        &self,
+        nodes: &NodeClient,
+        source: &Source,
+    ) -> Result<Option<String>, NodeError> {
+        let chunk = NodeClient::on_node(&self.id.to_string(), &source.node_id);
         let mut download = nodes
             .challenge(&source.address, &chunk, self.challenge, &self.sample)
             .await?;

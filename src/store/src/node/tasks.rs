@@ -111,7 +111,7 @@ impl Tasks {
             .iter()
             .filter(|source| source.node_id != self.node.id());
         for source in others {
-            let download = match open(&self.node, source, id, task.size).await {
+            let download = match open(&self.node, source, task).await {
                 Ok(download) => download,
                 Err(error) => {
                     if let NodeError::Unreachable { .. } = error {

@@ -88,9 +88,9 @@ impl Verifier {
             } else if let Some(address) = known.get(&source.node_id) {
                 Ok(is_present(node, source, id).await?.then(|| address.clone()))
             } else if let Some(examination) = &examination {
-                Box::pin(examination.put_to(node, source)).await
+                Box::pin(examination.put_to(&reader(node, source, task).await?, source)).await
             } else {
-                check_content(open(node, source, id, task.size).await?, id).await
+                check_content(open(node, source, task).await?, id).await
             }
         };
         let reads = join_all(task.sources.iter().map(|source| timeout(limit, check(source)))).await;
@@ -103,7 +103,10 @@ impl Verifier {
         for (source, read) in task.sources.iter().zip(reads) {
             let list = match read {
                 Ok(Ok(Some(address))) => {
-                    result.addresses.push(address);
+                    // Only a new connection shows that the address is open.
+                    result
+                        .addresses
+                        .push(if task.is_audit { address } else { String::new() });
                     &mut result.good
                 }
                 Ok(
@@ -145,21 +148,23 @@ impl Verifier {
     }
 }
 
+/// Returns the client for a source of a task.
+///
+/// An audit must show that a client could connect now. A router or firewall that was closed still passes older connections.
+async fn reader(node: &Node, source: &Source, task: &Task) -> Result<NodeClient, NodeError> {
+    let nodes = node.links().reader(&task.chunk_id, source).await?;
+    Ok(if task.is_audit {
+        nodes.without_reuse()
+    } else {
+        nodes
+    })
+}
+
 /// Opens a copy on another node.
-pub(super) async fn open(
-    node: &Node,
-    source: &Source,
-    id: ChunkId,
-    size: u64,
-) -> Result<Download, NodeError> {
-    let nodes = node.links().reader(&id.to_string(), source).await?;
-    nodes
-        .get_sized(
-            &source.address,
-            &NodeClient::on_node(&id.to_string(), &source.node_id),
-            size,
-        )
-        .await
+pub(super) async fn open(node: &Node, source: &Source, task: &Task) -> Result<Download, NodeError> {
+    let chunk = NodeClient::on_node(&task.chunk_id, &source.node_id);
+    let nodes = reader(node, source, task).await?;
+    nodes.get_sized(&source.address, &chunk, task.size).await
 }
 
 /// Asks another node if it has a file for a chunk.
