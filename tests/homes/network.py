@@ -93,6 +93,11 @@ class Server(Machine):
         self.ipv6 = f"{self.site.ipv6_prefix}1"
         self.shell(f"ip address add {self.ipv6} dev wan")
 
+    def close_ports(self, first, last):
+        """Starts a firewall for the packets from other machines."""
+        chain = f"type filter hook input priority filter; iifname wan tcp dport {first}-{last} drop;"
+        self.run(["nft", f"table inet firewall {{ chain inbound {{ {chain} }}; }}"])
+
 
 class Home(Site):
     """A LAN behind a NAT router, which silently drops inbound connections unless their port is forwarded.

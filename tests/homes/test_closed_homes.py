@@ -198,3 +198,11 @@ def test_copies_in_a_closed_home_without_a_relay_do_not_count(internet, cluster)
     wait_for(cluster.problems, lambda found: ben.id in found.get("nodes_dead", ""), pause=1)
     cluster.wait_for_status(lambda status: status.can_read.startswith(("no", "unknown")))
     ana.assert_reads("photos", photos)
+
+
+def test_closed_ports_of_a_relay_beside_the_replica_are_noticed_without_any_file(internet, cluster):
+    cluster.host.close_ports(RELAY_PORT + 1, RELAY_PORT + 50)
+    Gateway(cluster, cluster.host, "relay")
+    (ben,) = join(cluster, [at_home(internet, "ben")])
+    wait_for(lambda: ben.record().get("advice", ""), lambda advice: "--relay-ports" in advice, pause=1)
+    assert "the node itself cannot reach it" in cluster.run("node", "show", ben.id)

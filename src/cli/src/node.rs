@@ -334,11 +334,16 @@ fn render_list(nodes: Vec<NodeRecord>) -> String {
 }
 
 fn render_route(route: &NodeRoute) -> String {
+    let tester = if route.kind == "relay" {
+        "the node itself"
+    } else {
+        "the coordinator"
+    };
     let evidence = match (route.reached_by.join(" and "), route.has_failed) {
         (names, false) if names.is_empty() => "not tested".to_owned(),
-        (names, true) if names.is_empty() => "the coordinator cannot reach it".to_owned(),
+        (names, true) if names.is_empty() => format!("{tester} cannot reach it"),
         (names, false) => format!("reached by {names}"),
-        (names, true) => format!("reached by {names}, but not by the coordinator"),
+        (names, true) => format!("reached by {names}, but not by {tester}"),
     };
     display::text(&format!("{} ({}): {evidence}", route.address, route.kind))
 }

@@ -45,7 +45,7 @@ pub fn is_encrypted(address: &str) -> bool {
         .is_some_and(|scheme| scheme.eq_ignore_ascii_case("https://"))
 }
 
-/// The result of the coordinator's handshake at an address, as the node reports it.
+/// The result of a handshake at an address, as the node reports it. The coordinator makes it, or at a relay the node itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Check {
     /// It succeeded, and the host has a public IPv4 address.
@@ -65,7 +65,7 @@ pub struct Route<'n> {
     pub address: &'n str,
     /// The relay that it belongs to.
     pub relay: Option<&'n str>,
-    /// The coordinator's check.
+    /// The result of the last handshake.
     pub check: Check,
     /// A witness that has read a copy there.
     pub sighting: Option<Sighting>,

@@ -58,7 +58,12 @@ impl Nodes {
 fn describe(route: Route<'_>, nodes: &NodeMap) -> NodeRoute {
     let mut reached_by = Vec::new();
     if matches!(route.check, Check::Public | Check::Reached) {
-        reached_by.push("the coordinator".to_owned());
+        let tester = if route.relay.is_some() {
+            "the node itself"
+        } else {
+            "the coordinator"
+        };
+        reached_by.push(tester.to_owned());
     }
     if let Some(sighting) = route.sighting
         && let Some(witness) = nodes

@@ -48,7 +48,7 @@ pub(super) enum Origin {
     Relay(String),
 }
 
-/// The result of the coordinator's handshake at an address.
+/// The result of a handshake at an address. The coordinator makes it, except at a relay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Check {
     /// It succeeded at a public IPv4 address, which all clients can use.

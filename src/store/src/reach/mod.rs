@@ -229,10 +229,12 @@ impl Reacher {
 
     async fn check(&mut self, candidates: &[Candidate]) {
         let mut checking = Vec::new();
-        for Candidate { url, origin } in candidates {
-            if *origin != Origin::Lan {
-                let check = self.observer.check(url, self.checks.get(url).copied());
-                checking.push(async { (url.clone(), check.await) });
+        for candidate in candidates {
+            if candidate.origin != Origin::Lan {
+                let check = self
+                    .observer
+                    .check(candidate, self.checks.get(&candidate.url).copied());
+                checking.push(async { (candidate.url.clone(), check.await) });
             }
         }
         let results = join_all(checking).await;
@@ -322,7 +324,7 @@ fn addresses_at(tunnels: &Tunnels) -> Vec<Candidate> {
 /// Says why the relays do not help.
 fn describe_relays(tunnels: &Tunnels) -> String {
     let describe = |(relay, state)| match state {
-        Ok(port) => format!("{relay}: the coordinator cannot reach its port {port}"),
+        Ok(port) => format!("{relay}: its port {port} cannot be reached"),
         Err(reason) => format!("{relay}: {reason}"),
     };
     tunnels

@@ -1,4 +1,4 @@
-//! Asks the replicas how they see a node.
+//! Finds out how a node looks from outside: asks the replicas, and tries its own ports at relays.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use futures::future::join_all;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tonic::Status;
 use zephyrfs_client::agent::{Links, SharedLinks};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_tls::Credentials;
+use zephyrfs_tls::{Connector, Credentials, unverified};
 
-use super::addresses::{Check, Place};
+use super::addresses::{Candidate, Check, Origin, Place};
 use crate::USER_AGENT;
 
 /// Round trips that the coordinator's handshake may take, and the range that it allows.
@@ -112,11 +112,12 @@ impl Observer {
         public_ipv4(self.outsider.as_ref()?).await
     }
 
-    /// Has a replica make a handshake at a URL. One failure does not condemn an address that has worked.
-    pub(super) async fn check(&self, url: &str, before: Option<Check>) -> Check {
-        let mut result = self.check_once(url).await;
+    /// Has a handshake made at an address. One failure does not condemn an address that has worked.
+    pub(super) async fn check(&self, candidate: &Candidate, before: Option<Check>) -> Check {
+        let url = &candidate.url;
+        let mut result = self.check_once(candidate).await;
         if matches!(result, Ok(Check::Failed)) && before.is_some_and(Check::works) {
-            result = self.check_once(url).await;
+            result = self.check_once(candidate).await;
         }
         result.unwrap_or_else(|error| {
             tracing::debug!(error = error.message(), url, "Cannot have an address checked");
@@ -124,15 +125,17 @@ impl Observer {
         })
     }
 
-    async fn check_once(&self, url: &str) -> Result<Check, Status> {
-        let uri: Uri = url.parse().unwrap_or_default();
+    async fn check_once(&self, candidate: &Candidate) -> Result<Check, Status> {
+        let uri: Uri = candidate.url.parse().unwrap_or_default();
+        let host = uri.host().unwrap_or_default();
+        let address = format!("{host}:{}", uri.port_u16().unwrap_or(443));
         let time = (self.round_trip * CHECK_ROUND_TRIPS).clamp(MIN_CHECK_TIME, MAX_CHECK_TIME);
+        if let Origin::Relay(_) = candidate.origin {
+            // The handshake crosses the node's line twice.
+            return check_own_port(host, &address, time * 2).await;
+        }
         let request = wire::CheckAddressRequest {
-            address: format!(
-                "{}:{}",
-                uri.host().unwrap_or_default(),
-                uri.port_u16().unwrap_or(443)
-            ),
+            address,
             timeout_ms: time.as_millis() as u32,
         };
         let links = self.outsider.clone().unwrap_or_else(|| self.links.get());
@@ -148,6 +151,32 @@ impl Observer {
             (false, false) => Check::Failed,
         })
     }
+}
+
+/// Makes a handshake with this node through a relay, as a client would.
+///
+/// A replica is a poor witness for that. It often shares the relay's machine, where no firewall is in its way, or a home whose
+/// router has no hairpin NAT.
+async fn check_own_port(host: &str, address: &str, time: Duration) -> Result<Check, Status> {
+    // The relay has just given the port to this node, and nothing is sent.
+    let tls = unverified().map_err(|error| Status::internal(error.to_string()))?;
+    let connector = Connector::for_client(tls)
+        .with_timeout(time / 2)
+        .preferring_ipv4();
+    let opened = timeout(time, connector.open(host, address)).await;
+    Ok(
+        match opened.ok().and_then(Result::ok).map(|stream| stream.peer_ip()) {
+            Some(Some(ip)) if is_public_ipv4(ip) => Check::Public,
+            Some(_) => Check::Reached,
+            None => Check::Failed,
+        },
+    )
+}
+
+fn is_public_ipv4(ip: IpAddr) -> bool {
+    let IpAddr::V4(ip) = ip else { return false };
+    let is_carrier_nat = matches!(ip.octets(), [100, 64..=127, ..]);
+    !(ip.is_private() || ip.is_loopback() || ip.is_link_local() || is_carrier_nat)
 }
 
 async fn public_ipv4(links: &Links) -> Option<IpAddr> {
