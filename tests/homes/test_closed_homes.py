@@ -206,3 +206,19 @@ def test_closed_ports_of_a_relay_beside_the_replica_are_noticed_without_any_file
     (ben,) = join(cluster, [at_home(internet, "ben")])
     wait_for(lambda: ben.record().get("advice", ""), lambda advice: "--relay-ports" in advice, pause=1)
     assert "the node itself cannot reach it" in cluster.run("node", "show", ben.id)
+
+
+def test_upload_outlasts_a_restart_of_the_only_relay(internet, cluster):
+    relay = Gateway(cluster, cluster.host, "relay")
+    nodes = relayed_volunteers(cluster, "ben", "cat")
+    ana = User(cluster, at_home(internet, "ana"))
+    ana.host.site.line.up_mbits = 10
+    photos = random_files(count=20, size=300_000)
+    with ThreadPoolExecutor() as background:
+        upload = background.submit(ana.put, "photos", photos)
+        wait_for(lambda: all(len(node.chunks()) > 4 for node in nodes) or upload.done(), pause=0.05)
+        relay.process.kill()
+        wait_for_relays(nodes, 0)
+        relay.start()
+        upload.result()
+    ana.assert_reads("photos", photos)

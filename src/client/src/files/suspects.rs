@@ -15,6 +15,9 @@ const AVOIDED_FOR: Duration = Duration::from_secs(60);
 /// The same after a failure in another call.
 const COMMONLY_AVOIDED_FOR: Duration = Duration::from_secs(10);
 
+/// Time after its last success for which a node may be between two addresses, or waiting for its relay.
+const RETURN_TIME: Duration = Duration::from_secs(20);
+
 /// Experience with nodes, by id.
 #[derive(Debug, Default)]
 pub(super) struct Suspects {
@@ -26,6 +29,7 @@ pub(super) struct Suspects {
 #[derive(Debug)]
 struct Experience {
     at: Instant,
+    succeeded_at: Option<Instant>,
     /// `None` after a success.
     failure: Option<NodeFailure>,
 }
@@ -36,6 +40,8 @@ pub(super) struct NodeFailure {
     pub(super) reason: String,
     /// It cost a whole timeout, so the node is not even a last resort.
     pub(super) has_hung: bool,
+    /// The connection has failed, and the node's addresses may change at any time.
+    pub(super) may_have_moved: bool,
     /// `None` unless the node has asked to try again.
     pub(super) busy: Option<Busy>,
 }
@@ -53,6 +59,7 @@ impl NodeFailure {
         Self {
             reason,
             has_hung: false,
+            may_have_moved: false,
             busy: None,
         }
     }
@@ -108,11 +115,26 @@ impl Suspects {
             let shared = failure.clone().map(|failure| NodeFailure::new(failure.reason));
             common.record(node, shared);
         }
-        let experience = Experience {
-            at: Instant::now(),
-            failure,
+        let at = Instant::now();
+        let mut nodes = self.nodes.lock();
+        let succeeded_at = match failure {
+            None => Some(at),
+            Some(_) => nodes.get(node).and_then(|earlier| earlier.succeeded_at),
         };
-        self.nodes.lock().insert(node.to_owned(), experience);
+        nodes.insert(
+            node.to_owned(),
+            Experience {
+                at,
+                succeeded_at,
+                failure,
+            },
+        );
+    }
+
+    /// Returns true if a node has worked so recently in this call that it is worth waiting for.
+    pub(super) fn may_return(&self, node: &str) -> bool {
+        let succeeded_at = self.nodes.lock().get(node).and_then(|known| known.succeeded_at);
+        succeeded_at.is_some_and(|at| at.elapsed() < RETURN_TIME)
     }
 
     /// Returns the last failure of a node, unless it is old or the node has succeeded since.

@@ -223,6 +223,11 @@ impl NodeClient {
         issued
     }
 
+    /// Returns true for the client of a joined node, whose addresses come with each ticket and may change.
+    pub(crate) const fn has_several_addresses(&self) -> bool {
+        self.server_name.is_some()
+    }
+
     /// Returns what tells the machine at an address from others: the id that TLS proves, or else the address.
     pub(crate) fn machine<'a>(&'a self, address: &'a str) -> &'a str {
         self.server_name.as_deref().unwrap_or(address)

@@ -20,6 +20,8 @@ pub(super) enum MayImprove {
     AfterDeletion,
     /// Enough nodes were only busy, and the round has waited for them. The backoff limits the time.
     AfterBackoff,
+    /// A node has just become unreachable, and may be back soon at another address. Its last success limits the time.
+    AfterReturn,
 }
 
 /// The facts about a round that has left chunks with too few copies.
@@ -61,7 +63,7 @@ pub(super) fn next_step(round: &ShortRound) -> Retry {
     let may_improve = match round.may_improve {
         MayImprove::No => false,
         MayImprove::AfterDeletion => round.since_progress < WAITING_TIME,
-        MayImprove::AfterBackoff => true,
+        MayImprove::AfterBackoff | MayImprove::AfterReturn => true,
     };
     if round.has_progress {
         Retry::AfterProgress

@@ -89,6 +89,13 @@ impl FailedNodes {
         avoid
     }
 
+    fn may_any_return(&self, suspects: &Suspects) -> bool {
+        let failures = self.by_id.lock();
+        failures
+            .iter()
+            .any(|(id, failure)| failure.may_have_moved && suspects.may_return(id))
+    }
+
     /// Returns their reasons, and those of the nodes that were not tried because they hang.
     pub(super) fn into_reasons(self, suspects: &Suspects) -> Vec<String> {
         let mut failures = self.by_id.into_inner();
@@ -191,6 +198,8 @@ impl<'r> Round<'r> {
         } else if has_tried_all && are_enough {
             backoff.wait(&self.writer.transfer.files, &busy).await?;
             may_improve = MayImprove::AfterBackoff;
+        } else if self.failed_nodes.may_any_return(&self.writer.transfer.suspects) {
+            may_improve = MayImprove::AfterReturn;
         }
         Ok(RoundResult::Short {
             fewest_copies,
@@ -253,7 +262,11 @@ impl<'r> Round<'r> {
                         awaits_deletion = true;
                         self.exclude(node, NodeFailure::new(error.to_string()));
                     } else {
-                        self.exclude(node, transfer.suspects.blame_for(node, &error));
+                        let mut failure = transfer.suspects.blame_for(node, &error);
+                        let is_cut_off = error.status().is_none() && !error.is_stall();
+                        failure.may_have_moved =
+                            is_cut_off && chunk.tickets.client(node).has_several_addresses();
+                        self.exclude(node, failure);
                     }
                 }
             }
