@@ -121,13 +121,19 @@ fn is_confirmed(node: &NodeRow) -> bool {
     node.routes().any(|route| route.check == Check::Public)
 }
 
+/// Returns true if a witness must fail whatever the node's router does, because it has only IPv6 and the node has none.
+fn lacks_ipv4_for(witness: &NodeRow, node: &NodeRow) -> bool {
+    let has_only_ipv6 = matches!(witness.site(), Some(Site::External(IpAddr::V6(_))));
+    has_only_ipv6 && is_confirmed(node) && !node.routes().any(|route| route.is_ipv6())
+}
+
 fn exposure_of(node: &NodeRow, needs_ipv4: bool, nodes: &NodeMap) -> Exposure {
     // The coordinator checks no address of such a node, so it counts until witnesses fail.
     let is_presumed = !node.reports_routes() && node.site() != Some(Site::Internal);
     let do_outsiders_fail = nodes.witnesses().complaints(node).any(|(witness, complaint)| {
         let is_outsider = nodes
             .node(witness)
-            .is_some_and(|witness| witness.is_outsider_to(node));
+            .is_some_and(|witness| witness.is_outsider_to(node) && !lacks_ipv4_for(witness, node));
         is_outsider && complaint.is_lasting() && complaint.cause != Cause::Content
     });
     // The coordinator may be behind the same firewall, so witnesses overrule it.
@@ -183,7 +189,8 @@ pub fn advice(node: &NodeRow, exposure: &Exposure) -> Option<&'static str> {
         }
         Exposure::Unproven | Exposure::Closed => {
             "no machine outside its network has reached it; forward its port in its router and open it in its \
-             firewall, or start `gateway relay`"
+             firewall (a second node in a home needs another port in --listen), or start `gateway relay`. If a \
+             relay should serve it, see the log of that relay"
         }
     })
 }

@@ -67,6 +67,13 @@ fn only_evidence_from_outside_makes_a_node_public() {
 }
 
 #[test]
+fn witness_without_ipv4_does_not_put_an_ipv4_address_in_doubt() {
+    let only_ipv6 = volunteer("six", "2001:db8::1", &[("[2001:db8::1]", "reached")]);
+    let nodes = node_map([open("a").unreadable_for(&["six"]), only_ipv6]);
+    assert_eq!(*nodes.sites().exposure(&"a".into()), Exposure::Direct);
+}
+
+#[test]
 fn network_within_one_lan_has_no_local_nodes() {
     let advertised = |id| volunteer(id, HOME, &[("192.168.1.2", "failed")]);
     for nodes in [["a", "b"].map(internal), ["a", "b"].map(advertised)] {

@@ -176,7 +176,7 @@ impl ProblemKind {
             Self::NodesDead => "Start the node, or remove it with `coordinator node decommission ID`.",
             Self::NodesUnreachable => "Check the node's advertised address, firewall and disks.",
             Self::NodesLocal => {
-                "Forward the node's port in its router, or start `gateway relay`. `coordinator node show ID` \
+                "Forward the node's port in its router, or start or check `gateway relay`. `coordinator node show ID` \
                  says who reaches each address."
             }
             Self::LinksBroken => {
