@@ -43,7 +43,24 @@ pub(super) fn problems(facts: &Facts<'_>) -> Vec<Problem> {
         ));
     }
     if facts.cluster.is_some_and(|cluster| cluster.is_on_hold) {
+        problems.extend(newer_backup(facts));
         problems.push(Problem::single(ProblemKind::DeletionsOnHold, Details::None));
     }
     problems
+}
+
+fn newer_backup(facts: &Facts<'_>) -> Option<Problem> {
+    let holders = || {
+        facts
+            .nodes
+            .nodes()
+            .filter(|node| node.row.newer_backup_of().is_some())
+    };
+    let cluster = holders().next()?.row.newer_backup_of()?;
+    let nodes: Vec<_> = holders().map(|node| node.id.clone()).collect();
+    Some(Problem {
+        kind: ProblemKind::NewerBackup,
+        count: nodes.len() as u64,
+        details: Details::NewerBackup { nodes, cluster },
+    })
 }

@@ -73,6 +73,7 @@ problem_kinds! {
     ForeignNodes, "foreign_nodes", Warning;
     StateRestored, "state_restored", Warning;
     NodesNotInBackup, "nodes_not_in_backup", Warning;
+    NewerBackup, "newer_backup", Warning;
     DeletionsOnHold, "deletions_on_hold", Warning;
     UnknownChunks, "unknown_chunks", Warning;
     NodesFull, "nodes_full", Warning;
@@ -136,6 +137,13 @@ pub enum Details {
     Nodes(Vec<NodeId>),
     /// The nodes that have not learned a change.
     Behind(Vec<NodeBehind>),
+    /// The nodes with a newer backup.
+    NewerBackup {
+        /// The nodes.
+        nodes: Vec<NodeId>,
+        /// The value for `backup recover --cluster`.
+        cluster: u64,
+    },
     /// Names of the affected replicas.
     Replicas(Vec<String>),
     /// Names of the replicas, each with the id of its recovery key.

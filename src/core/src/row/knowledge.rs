@@ -14,6 +14,7 @@ const REPLICAS: &str = "known-replicas";
 const AUTHORITIES: &str = "known-cas";
 const ISSUER: &str = "certificate-ca";
 const BACKUP: &str = "kept-backup";
+const NEWER_BACKUP: &str = "newer-backup-of";
 
 /// A node's knowledge of its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,8 @@ pub struct Knowledge {
     pub issuer: String,
     /// Its newest backup of this cluster.
     pub backup: Option<KeptBackup>,
+    /// The lost cluster, if the node has a newer backup of it than the one from which this cluster was recovered.
+    pub newer_backup_of: Option<u64>,
 }
 
 /// A backup on a node.
@@ -62,7 +65,13 @@ impl NodeRow {
             authorities: list(AUTHORITIES)?,
             issuer: self.recorded(ISSUER)?.to_owned(),
             backup: self.kept_backup(),
+            newer_backup_of: self.newer_backup_of(),
         })
+    }
+
+    /// Returns [`Knowledge::newer_backup_of`] from the last report of the node.
+    pub fn newer_backup_of(&self) -> Option<u64> {
+        self.recorded(NEWER_BACKUP)?.parse().ok()
     }
 
     /// Returns the backup in the last report of the node.
@@ -92,7 +101,7 @@ impl NodeRow {
         if !self.follows_cluster() {
             return;
         }
-        for key in [REPLICAS, AUTHORITIES, ISSUER, BACKUP] {
+        for key in [REPLICAS, AUTHORITIES, ISSUER, BACKUP, NEWER_BACKUP] {
             self.capabilities.remove(key);
         }
         if let Some(knowledge) = knowledge {
@@ -106,6 +115,9 @@ impl Knowledge {
         capabilities.insert(REPLICAS.to_owned(), self.replicas.join(" "));
         capabilities.insert(AUTHORITIES.to_owned(), self.authorities.join(" "));
         capabilities.insert(ISSUER.to_owned(), self.issuer.clone());
+        if let Some(cluster) = self.newer_backup_of {
+            capabilities.insert(NEWER_BACKUP.to_owned(), cluster.to_string());
+        }
         if let Some(KeptBackup {
             created_at,
             current_at,

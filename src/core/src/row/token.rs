@@ -68,6 +68,8 @@ pub enum TokenKind {
     Recovery {
         /// Nodes that called during the recovery, but were not in the backup.
         later_nodes: Vec<NodeId>,
+        /// The number that stands for the lost cluster in the labels of its backups.
+        lost_cluster: u64,
     },
 }
 

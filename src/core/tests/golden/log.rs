@@ -234,6 +234,7 @@ golden!(commands, "command", Command {
             authorities: vec!["a".to_owned()],
             issuer: "i".to_owned(),
             backup: Some(KeptBackup { created_at: time(1), current_at: time(2), size: ByteSize::new(3), key: 4 }),
+            newer_backup_of: Some(5),
         },
     }),
 });
@@ -566,6 +567,7 @@ fn commands_with_content_of_version_16() {
         create(TokenKind::Replica(Box::new(announcement))),
         create(TokenKind::Recovery {
             later_nodes: vec![node("node-1")],
+            lost_cluster: 1,
         }),
         Command::ReviewDisks(ReviewDisks {
             confined: vec![(node("node-1"), true)],

@@ -37,6 +37,7 @@ pub use description::Description;
 pub use error::BackupError;
 pub use location::Location;
 pub use metrics::BackupMetrics;
+pub(crate) use on_nodes::RecoveredBackup;
 pub use on_nodes::{NodeBackupSettings, NodeBackups};
 pub use retention::{is_due, surplus};
 pub use schedule::ScheduledBackups;

@@ -83,6 +83,14 @@ pub(crate) struct Review {
     pub(crate) offer: Option<BackupLabel>,
 }
 
+/// The backup from which this cluster was recovered.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RecoveredBackup {
+    /// As in its label.
+    pub(crate) cluster: u64,
+    pub(crate) created_at: Timestamp,
+}
+
 impl NodeBackups {
     pub(crate) fn new(
         base: &Arc<Base>,
@@ -158,6 +166,15 @@ impl NodeBackups {
             Some(_) | None => review.offer = Some(new),
         }
         review
+    }
+
+    /// Returns true if a node has reported a later backup of the lost cluster.
+    pub(crate) fn has_newer(&self, labels: &[String], recovered: RecoveredBackup) -> bool {
+        let is_newer = |label: &BackupLabel| {
+            label.cluster == recovered.cluster && label.created_at_ms > recovered.created_at.as_millis()
+        };
+        let settings = self.settings.as_ref();
+        settings.is_some_and(|settings| sealed::authentic(labels, &settings.key).iter().any(is_newer))
     }
 
     /// Returns the newest backup, unless it is too old to be offered.

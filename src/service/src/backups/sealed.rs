@@ -211,7 +211,8 @@ const fn is_essential(row: &Row) -> bool {
     }
 }
 
-pub(super) fn short_digest(text: &str) -> u64 {
+/// Returns the number that stands for a text, such as the id of a cluster, in a label.
+pub fn short_digest(text: &str) -> u64 {
     BackupLabel::shorten(blake3::hash(text.as_bytes()).as_bytes()) as u64
 }
 

@@ -16,6 +16,7 @@ use zephyrfs_tls::succession::{MAX_CERTIFICATES, has_successor, key_id};
 
 use super::{DirectoryKeeper, Known, message};
 use crate::access::Admission;
+use crate::backups::RecoveredBackup;
 use crate::base::ServiceError;
 
 /// Start of the ids of announcements among the tokens.
@@ -53,6 +54,7 @@ struct Notes {
     announced: BTreeMap<String, Announcement>,
     written_at: BTreeMap<String, Timestamp>,
     later_nodes: Vec<NodeId>,
+    recovered_from: Option<RecoveredBackup>,
 }
 
 impl DirectoryKeeper {
@@ -125,6 +127,7 @@ impl DirectoryKeeper {
         *self.known.write() = Arc::new(Known {
             message: message::describe(&directory, &status.cluster_id, is_empty, responder),
             later_nodes: notes.later_nodes.clone(),
+            recovered_from: notes.recovered_from,
             directory,
         });
 
@@ -143,7 +146,16 @@ impl DirectoryKeeper {
         while let Some(page) = scan.next_page().await? {
             for (_, row) in page {
                 match row.kind {
-                    TokenKind::Recovery { later_nodes } => notes.later_nodes = later_nodes,
+                    TokenKind::Recovery {
+                        later_nodes,
+                        lost_cluster,
+                    } => {
+                        notes.later_nodes = later_nodes;
+                        notes.recovered_from = Some(RecoveredBackup {
+                            cluster: lost_cluster,
+                            created_at: row.created_at,
+                        });
+                    }
                     TokenKind::Replica(announcement) => {
                         notes.written_at.insert(row.name.clone(), row.created_at);
                         notes.announced.insert(row.name, *announcement);

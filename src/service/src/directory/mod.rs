@@ -16,6 +16,7 @@ use zephyrfs_proto::coordinator as wire;
 
 use crate::access::Access;
 use crate::backups::NodeBackups;
+use crate::backups::RecoveredBackup;
 use crate::base::{Base, ServiceError};
 use crate::placement::Placer;
 
@@ -41,6 +42,8 @@ pub(crate) struct Known {
     pub(crate) directory: Directory,
     /// Nodes that called during a recovery, but were not in its backup.
     pub(crate) later_nodes: Vec<NodeId>,
+    /// The backup of that recovery.
+    recovered_from: Option<RecoveredBackup>,
     /// Its version is empty while nodes have nothing to learn or to report.
     message: wire::Directory,
 }

@@ -66,6 +66,11 @@ impl DirectoryKeeper {
                 .and_then(|own| self.issuer_of(own))
                 .unwrap_or_default(),
             backup: review.kept,
+            newer_backup_of: self
+                .known()
+                .recovered_from
+                .filter(|recovered| self.backups.has_newer(&backups, *recovered))
+                .map(|recovered| recovered.cluster),
         };
         if row.knowledge().as_ref() != Some(&knowledge) {
             let command = Command::RecordKnowledge(RecordKnowledge { node, knowledge });

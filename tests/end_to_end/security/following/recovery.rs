@@ -79,6 +79,38 @@ async fn revocation_reaches_the_nodes_long_before_the_next_round() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn newer_backup_that_turns_up_after_a_recovery_is_named_and_can_be_used() {
+    let mut site = Site::new();
+    site.init().await;
+    let stores = [site.join("n1").await];
+    site.until_backed_up(&stores).await;
+    let earlier = backups_on(&stores[0]).pop().unwrap();
+    site.shell.ask(&format!("cp {} earlier", earlier.display())).await;
+    site.until_succeeds("echo new | coordinator file put - --id new --durability 1")
+        .await;
+    site.until_backed_up(&stores).await;
+
+    site.lose_everything().await;
+    site.recover(&[1], "--from earlier").await.unwrap();
+    site.start(&[1]).await;
+    let status = site
+        .until_status("the newer backup is named", |status| {
+            problem(status, "newer_backup").is_some()
+        })
+        .await;
+    let summary = problem(&status, "newer_backup").unwrap();
+    let (_, option) = summary.trim_end_matches(')').split_once("n1 (").unwrap();
+
+    site.lose_everything().await;
+    site.recover(&[1], &format!("{option} --wait 1s")).await.unwrap();
+    site.start(&[1]).await;
+    assert_eq!(
+        site.until_succeeds("coordinator file get new --to -").await,
+        "new"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn recovery_is_refused_while_a_replica_answers_with_a_certificate_that_is_not_accepted() {
     let mut site = Site::new();
     site.init().await;

@@ -18,7 +18,7 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{Fingerprint, TokenKind, TokenRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_service::backups::CallingNode;
-use zephyrfs_service::backups::sealed::{self, Contents};
+use zephyrfs_service::backups::sealed::{self, Contents, Header};
 use zephyrfs_tls::{Connector, unverified};
 
 use super::collect::{Collected, Waiting, collect};
@@ -176,8 +176,7 @@ impl RecoverCommand {
             .collect();
         let report = report(&contents, &nodes, &later_nodes, config);
         let (_, dump) = sealed::open(&file, &name, &key).map_err(local)?;
-        let source = Source::new(dump, 0)
-            .with_token(TokenRow::RECOVERY, mark(contents.header.created_at, later_nodes));
+        let source = Source::new(dump, 0).with_token(TokenRow::RECOVERY, mark(&contents.header, later_nodes));
         import_rows(config, source, output).await?;
         output.text(&report)
     }
@@ -224,16 +223,19 @@ fn refuse_existing_data(database: &Path) -> Result<(), CliError> {
 }
 
 /// Returns the row that puts the deletions of the recovered cluster on hold.
-fn mark(created_at: Timestamp, later_nodes: Vec<NodeId>) -> TokenRow {
+fn mark(backup: &Header, later_nodes: Vec<NodeId>) -> TokenRow {
     TokenRow {
         name: TokenRow::RECOVERY.to_owned(),
         role: String::new(),
         digest: Fingerprint::from_bytes([0; 32]),
-        created_at,
+        created_at: backup.created_at,
         expires_at: None,
         node: None,
         prefixes: Vec::new(),
-        kind: TokenKind::Recovery { later_nodes },
+        kind: TokenKind::Recovery {
+            later_nodes,
+            lost_cluster: sealed::short_digest(&backup.cluster_id),
+        },
         assigned_at: None,
     }
 }

@@ -291,6 +291,19 @@ fn rows_of_the_directory() -> Vec<Row> {
                 "deletions_on_hold, 1: The cluster was recovered, so trimming, expiry and garbage collection wait",
             ],
         ),
+        row(
+            healthy()
+                .node(
+                    store("a")
+                        .capability("follows-cluster", "1")
+                        .capability("newer-backup-of", "255"),
+                )
+                .with(|scene| scene.cluster.is_on_hold = true),
+            [
+                "newer_backup, 1: Storage nodes have a newer backup than the recovered one: a (--cluster 00000000000000ff)",
+                "deletions_on_hold, 1: The cluster was recovered, so trimming, expiry and garbage collection wait",
+            ],
+        ),
     ]
 }
 

@@ -27,6 +27,9 @@ impl Problem {
             Details::Chunks { files } => format!("{} in at least {}", self.count, counted(*files, "file")),
             Details::Nodes(nodes) => first_names(nodes),
             Details::Behind(nodes) => first_names(nodes),
+            Details::NewerBackup { nodes, cluster } => {
+                format!("{} (--cluster {cluster:016x})", first_names(nodes))
+            }
             Details::Replicas(names) => first_names(names),
             Details::Keys(keys) => {
                 let describe = |(name, key): &(String, Option<String>)| {
@@ -119,6 +122,7 @@ impl ProblemKind {
             Self::DrainsBlocked => "Too few nodes can take the chunks of draining nodes",
             Self::CertificatesExpire => "Certificates expire soon, or have expired",
             Self::BackupsFailing => "Scheduled backups fail",
+            Self::NewerBackup => "Storage nodes have a newer backup than the recovered one",
             Self::NodesNotInBackup => {
                 "Storage nodes have joined after the recovered backup, and have no access"
             }
@@ -215,7 +219,12 @@ impl ProblemKind {
             }
             Self::BackupsFailing => "The logs of the replicas, and of any node named here, show the reason.",
             Self::NodesNotInBackup => {
-                "Send each owner the line from `coordinator node invite --node ID`. The nodes keep their chunks."
+                "Send each owner the line from `coordinator node invite --node ID`. The nodes keep their chunks, \
+                 so files that count as lost may return with them."
+            }
+            Self::NewerBackup => {
+                "To use it, stop the replicas, move their data away, and repeat `coordinator backup recover` with that \
+                 option. This undoes all changes since the recovery. `coordinator deletions approve` would delete its newer files."
             }
             Self::DeletionsOnHold => {
                 "Repeat the revocations, policies and settings that the backup lacks. Then run `coordinator \
