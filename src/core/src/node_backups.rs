@@ -72,9 +72,13 @@ impl Schedule {
 ///
 /// Each replica computes this by itself. The order of the hashes of the ids makes them agree, and keeps the choice stable.
 pub fn holders(nodes: &NodeMap) -> Vec<NodeLiveness<'_>> {
-    // A node from another cluster may have that cluster's last backups, and this one may be an empty accident.
+    // If all chunks are on nodes from another cluster, this one may be an empty accident, whose backups would mislead a recovery.
+    let is_own = |node: &NodeLiveness<'_>| node.row.disk.foreign_since.is_none();
+    let has_own_data = nodes
+        .nodes()
+        .any(|node| is_own(&node) && node.has_chunks == Some(true));
     let can_hold = |node: &NodeLiveness<'_>| {
-        node.row.follows_cluster() && node.row.accepts_copies() && node.row.disk.foreign_since.is_none()
+        node.row.follows_cluster() && node.row.accepts_copies() && (has_own_data || is_own(node))
     };
     let sizes = nodes
         .nodes()
@@ -83,7 +87,11 @@ pub fn holders(nodes: &NodeMap) -> Vec<NodeLiveness<'_>> {
     let mut candidates: Vec<_> = nodes.nodes().filter(can_hold).collect();
     candidates.sort_by_cached_key(|node| {
         let is_flapping = node.row.contact.returns > 1;
-        (is_flapping, *blake3::hash(node.id.as_str().as_bytes()).as_bytes())
+        (
+            !is_own(node),
+            is_flapping,
+            *blake3::hash(node.id.as_str().as_bytes()).as_bytes(),
+        )
     });
 
     let mut chosen = Vec::new();
@@ -142,6 +150,16 @@ mod tests {
             .collect();
         zones.sort();
         assert_eq!(zones, ["a", "b", "c"]);
+    }
+
+    #[test]
+    fn readmitted_node_keeps_backups_unless_the_cluster_has_no_data_of_its_own() {
+        let readmitted = || in_zone("b", "b").disk(|disk| disk.foreign_since = Some(NOW));
+        assert_eq!(holders(&node_map([in_zone("a", "a"), readmitted()])).len(), 2);
+        assert_eq!(
+            holders(&node_map([in_zone("a", "a").empty(), readmitted()])).len(),
+            1
+        );
     }
 
     #[test]
