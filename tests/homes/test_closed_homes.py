@@ -206,6 +206,8 @@ def test_closed_ports_of_a_relay_beside_the_replica_are_noticed_without_any_file
     (ben,) = join(cluster, [at_home(internet, "ben")])
     wait_for(lambda: ben.record().get("advice", ""), lambda advice: "--relay-ports" in advice, pause=1)
     assert "the node itself cannot reach it" in cluster.run("node", "show", ben.id)
+    # The checks of the closed addresses are no slow requests.
+    assert not any("Service/CheckAddress" in process.log() for process in cluster.host.processes)
 
 
 def test_upload_outlasts_a_restart_of_the_only_relay(internet, cluster):

@@ -89,7 +89,8 @@ impl Answered<'_> {
     }
 
     fn warn_if_slow(&self, times: &StageTimes) {
-        if self.duration < SLOW {
+        // The check of a closed address takes its whole time by design, and each node behind a router asks for some.
+        if self.duration < SLOW || self.path.is_some_and(|path| path.ends_with("/CheckAddress")) {
             return;
         }
         let stage_ms = |stage| Some(millis(times.get(stage))).filter(|millis| *millis > 0);
