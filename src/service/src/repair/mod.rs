@@ -125,7 +125,10 @@ impl Repairer {
             }
         }
         let node_map = self.placement.cached_node_map(None).await?;
-        self.findings.set_brake(term, node_map.brake.as_ref());
+        let settings = self.base.settings();
+        let has_heard_nodes = led_for >= settings.heartbeat_interval * 2 + settings.heartbeat_flush;
+        self.findings
+            .set_brake(term, node_map.brake.as_ref(), has_heard_nodes);
         self.findings.set_window(repair.pace.window());
         self.follow_outages(&node_map, &mut repair.outages).await?;
         if repair
@@ -168,9 +171,7 @@ impl Repairer {
         let had_leader_gap = *repair
             .had_leader_gap
             .get_or_insert_with(|| self.had_leader_gap(&node_map));
-        if !had_leader_gap
-            || led_for >= self.base.settings().heartbeat_interval * 2 + self.base.settings().heartbeat_flush
-        {
+        if !had_leader_gap || has_heard_nodes {
             self.handle_due_tasks(&node_map, &open, &mut repair.memory)
                 .await?;
             self.repair_chunks(work, &mut open.workload, &mut repair.memory, false)

@@ -84,6 +84,7 @@ struct TermReport {
     /// Term of the report.
     term: u64,
     report: RepairReport,
+    has_logged_brake: bool,
 }
 
 impl RepairState {
@@ -100,18 +101,26 @@ impl RepairState {
 
     /// Stores the state of the brake at the start of a round and logs a change. The first round of a term discards the
     /// findings of earlier terms, which are outdated.
-    pub(super) fn set_brake(&self, term: u64, brake: Option<&Brake>) {
+    ///
+    /// After an election, nodes may look late only because no leader has recorded their heartbeats. That needs no operator, so
+    /// the log waits until the leader `has_heard_nodes`.
+    pub(super) fn set_brake(&self, term: u64, brake: Option<&Brake>, has_heard_nodes: bool) {
         let mut state = self.lock();
         if state.term != term {
             state.start_term(term);
         }
-        let report = &mut state.report;
-        match (&report.brake, brake) {
-            (None, Some(brake)) => log_repair_stopped(brake),
-            (Some(_), None) => log_repair_resumed(),
-            (None, None) | (Some(_), Some(_)) => {}
+        match brake {
+            Some(brake) if has_heard_nodes && !state.has_logged_brake => {
+                log_repair_stopped(brake);
+                state.has_logged_brake = true;
+            }
+            None if state.has_logged_brake => {
+                log_repair_resumed();
+                state.has_logged_brake = false;
+            }
+            Some(_) | None => {}
         }
-        report.brake = brake.map(|brake| Arc::new(brake.clone()));
+        state.report.brake = brake.map(|brake| Arc::new(brake.clone()));
     }
 
     /// Stores the number of unknown chunks that are kept until an operator decides, and logs a change.
@@ -202,6 +211,7 @@ impl TermReport {
         let bytes_assigned = std::mem::take(&mut self.report.bytes_assigned);
         *self = Self {
             term,
+            has_logged_brake: false,
             report: RepairReport {
                 since: Some(clock::now()),
                 bytes_assigned,
