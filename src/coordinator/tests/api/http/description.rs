@@ -185,10 +185,11 @@ async fn common_parameters_and_headers_are_described() {
                     );
                 }
             }
-            let is_local = ["cluster", "admin", "watch"]
+            // These are answered by the replica itself, or always with the newest state.
+            let has_fixed_freshness = ["cluster", "admin", "watch", "relay-admission"]
                 .iter()
                 .any(|name| path["/api/v1/".len()..].starts_with(name));
-            if method == "get" && !is_local {
+            if method == "get" && !has_fixed_freshness {
                 for name in ["consistency", "at_least", "max_staleness"] {
                     assert!(names.contains(&name), "{name}: {path}");
                 }
