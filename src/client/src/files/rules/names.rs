@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::try_join;
+use futures::future::join;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::files::Transfer;
@@ -78,12 +78,13 @@ impl NameRules {
     /// Asks the coordinator for an entry that is in the way of an id.
     pub async fn find_clash(self, api: &Api, id: &str) -> Result<Option<Clash>, ApiError> {
         if self.spares_existing_clash {
-            let (file, folder) = try_join(
+            // Both answers are awaited, so that the error does not depend on which arrives first.
+            let (file, folder) = join(
                 self.file_above_new_folder(api, id),
                 self.folder_at_new_file(api, id),
             )
-            .await?;
-            return Ok(file.or(folder));
+            .await;
+            return Ok(file?.or(folder?));
         }
         let taken = Taken::find(api, self.sought_prefixes(id).collect()).await?;
         Ok(self.clash(id, &taken))
