@@ -30,6 +30,18 @@ pub const ADDRESS_CHECKS: &str = "address-checks";
 pub const PUBLIC_IP: &str = "public-ip";
 /// Followed by the position of an address that belongs to a relay. The value is that relay's `host:port`.
 pub const RELAY_PREFIX: &str = "relay-";
+/// Seconds for which the node may be silent before its chunks are copied elsewhere, as its owner has declared.
+pub const AWAY_FOR: &str = "away-for";
+/// The owner's limit on what the node sends, in bytes per second.
+pub const UPLOAD_RATE: &str = "upload-rate";
+/// The owner's limit on what the node receives, in bytes per second.
+pub const DOWNLOAD_RATE: &str = "download-rate";
+/// The node is short of monthly traffic. The value is [`TRAFFIC_RESERVE`] or [`TRAFFIC_EXHAUSTED`].
+pub const TRAFFIC: &str = "traffic";
+/// Value of [`TRAFFIC`]: the node takes no new chunks, and keeps the rest of its traffic for last copies.
+pub const TRAFFIC_RESERVE: &str = "reserve";
+/// Value of [`TRAFFIC`]: the node refuses all reads.
+pub const TRAFFIC_EXHAUSTED: &str = "exhausted";
 
 /// Name of the node's region, the widest failure domain.
 pub const REGION: &str = "region";
