@@ -1201,6 +1201,26 @@ pub struct InventoryPage {
     #[prost(message, repeated, tag = "2")]
     pub chunks: ::prost::alloc::vec::Vec<HeldChunk>,
 }
+/// Like InventoryPage. Wherever that must have chunks, `same_parts` will do.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ComparedPage {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub chunks: ::prost::alloc::vec::Vec<HeldChunk>,
+    /// Numbers of parts whose digest equals the coordinator's, one byte for each. Their chunks count as reported.
+    #[prost(bytes = "vec", tag = "3")]
+    pub same_parts: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InventoryAnswer {
+    /// In the first answer: the digests of the 256 parts. An empty one means that the part must be listed.
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    pub digests: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// In the last answer, which is the only one if the node is rejected.
+    #[prost(message, optional, tag = "2")]
+    pub result: ::core::option::Option<ReportInventoryResponse>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeldChunk {
     #[prost(string, tag = "1")]
@@ -5339,6 +5359,37 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Like ReportInventory, but the node lists only the parts of its chunks on which it disagrees with the coordinator.
+        /// The first page is answered with digests, and the end of the stream with the result; see docs/development/node-authors.md.
+        pub async fn compare_inventory(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::ComparedPage>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::InventoryAnswer>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/CompareInventory",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "CompareInventory",
+                    ),
+                );
+            self.inner.streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5894,6 +5945,21 @@ pub mod coordinator_service_server {
             request: tonic::Request<super::ReturnBackupRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReturnBackupResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the CompareInventory method.
+        type CompareInventoryStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::InventoryAnswer, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Like ReportInventory, but the node lists only the parts of its chunks on which it disagrees with the coordinator.
+        /// The first page is answered with digests, and the end of the stream with the result; see docs/development/node-authors.md.
+        async fn compare_inventory(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::ComparedPage>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::CompareInventoryStream>,
             tonic::Status,
         >;
     }
@@ -8983,6 +9049,58 @@ pub mod coordinator_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/CompareInventory" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareInventorySvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::StreamingService<super::ComparedPage>
+                    for CompareInventorySvc<T> {
+                        type Response = super::InventoryAnswer;
+                        type ResponseStream = T::CompareInventoryStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ComparedPage>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::compare_inventory(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareInventorySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -5,6 +5,7 @@
 pub mod batch;
 pub mod capability;
 pub mod following;
+pub mod inventory;
 pub mod rest;
 pub mod task;
 

@@ -69,6 +69,7 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "NodeHeartbeat"
         | "HeartbeatStream"
         | "ReportInventory"
+        | "CompareInventory"
         | "ReportChunks"
         | "CheckTicket"
         | "RenewCertificate"
@@ -272,6 +273,16 @@ async fn storage_node_acts_only_for_itself() {
             node_id: id.to_owned(),
             ..wire::InventoryPage::default()
         };
+        let compared = wire::ComparedPage {
+            node_id: id.to_owned(),
+            ..wire::ComparedPage::default()
+        };
+        let compared = grpc.compare_inventory(tokio_stream(compared)).await;
+        assert_eq!(
+            compared.map_or_else(|status| status.code(), |_| Code::Ok),
+            expected,
+            "{id}"
+        );
         let inventory = grpc.report_inventory(tokio_stream(page)).await;
         assert_eq!(
             inventory.map_or_else(|status| status.code(), |_| Code::Ok),

@@ -73,6 +73,7 @@ static OPERATIONS: &[Operation] = &[
     operation("NodeHeartbeat", ActForNode),
     operation("HeartbeatStream", ActForNode),
     operation("ReportInventory", ActForNode),
+    operation("CompareInventory", ActForNode),
     operation("UpdateChunkLocations", ActForNode),
     operation("ReportChunks", ActForNode),
     operation("CheckTicket", ActForNode),
@@ -143,7 +144,10 @@ impl Operation {
 
     /// Returns true if a call can last much longer than a token.
     pub(crate) fn is_stream(self) -> bool {
-        matches!(self.name, "Watch" | "HeartbeatStream" | "ReportInventory")
+        matches!(
+            self.name,
+            "Watch" | "HeartbeatStream" | "ReportInventory" | "CompareInventory"
+        )
     }
 
     /// Returns true if a call changes nothing.

@@ -19,7 +19,7 @@ use zephyrfs_service::{
 
 use super::context::{accept, accept_stream, with_news, with_state_time};
 use super::heartbeat_streams::{AckStream, HeartbeatStreams};
-use super::inventories::Inventories;
+use super::inventories::{Inventories, InventoryAnswers};
 use super::message_size::{check_readable, check_uploads, fit, max_readable_chunks};
 use super::status::{RpcResult, respond, respond_or_reject, status, stream_with_index, with_index};
 use super::stream_age::{end_of_stream, too_old};
@@ -375,6 +375,15 @@ impl CoordinatorService for Handlers {
         request: Request<Streaming<wire::InventoryPage>>,
     ) -> RpcResult<wire::ReportInventoryResponse> {
         self.inventories.receive(request).await
+    }
+
+    type CompareInventoryStream = InventoryAnswers;
+
+    async fn compare_inventory(
+        &self,
+        request: Request<Streaming<wire::ComparedPage>>,
+    ) -> RpcResult<InventoryAnswers> {
+        self.inventories.compare(request).await
     }
 
     type HeartbeatStreamStream = AckStream;

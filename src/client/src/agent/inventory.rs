@@ -1,20 +1,23 @@
 //! Reports all chunks on the disks.
 
+use std::future::ready;
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream};
+use futures::{FutureExt as _, Stream, StreamExt as _, stream};
 use rand::RngExt as _;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::inventory::PartDigest;
 use zephyrfs_runtime::Random;
 
 use super::Links;
-use super::coordinators::is_too_large;
+use super::coordinators::{GrpcClient, is_too_large};
 
 /// Maximum number of chunks on one page.
 const PAGE: usize = 1_000;
@@ -36,6 +39,8 @@ pub trait Storage: Send + Sync + 'static {
     fn links(&self) -> Arc<Links>;
 
     /// Lists one of 256 parts of the chunks; `None` if the list would be incomplete.
+    ///
+    /// If the ids are hashes that begin with the byte `prefix`, parts that the coordinator knows are not sent.
     fn scan(&self, prefix: u8) -> impl Future<Output = Option<Vec<wire::HeldChunk>>> + Send;
 
     /// The coordinator expects another size for this chunk.
@@ -105,31 +110,27 @@ async fn send_inventory(
     page_size: usize,
 ) -> Result<wire::ReportInventoryResponse, Status> {
     let links = node.links();
-    let mut request = links.coordinators.request(());
-    let mut _no_deletions = None;
-    if let Some(process) = node.process() {
-        _no_deletions = Some(process.listing.write().await);
-        request = process.sign_inventory(request);
-    }
-    let (pages, to_send) = mpsc::channel(2);
-    // The first page comes before the scan: chunks that are stored from now on are not missing.
-    let scanned = Arc::clone(node);
-    let scanning = AbortOnDropHandle::new(tokio::spawn(
-        async move { scan(&scanned, page_size, &pages).await },
-    ));
-    // The end of the stream says that all other chunks are missing, so only a complete scan may end it.
-    let end = stream::unfold(scanning, |scanning| async {
-        match scanning.await {
-            Ok(()) => None,
-            Err(_) => std::future::pending().await,
+    let no_deletions = match node.process() {
+        Some(process) => Some(process.listing.write().await),
+        None => None,
+    };
+    let request = || {
+        let request = links.coordinators.request(());
+        match node.process() {
+            Some(process) => process.sign_inventory(request),
+            None => request,
         }
-    });
+    };
     let (position, mut client) = links.coordinators.client();
-    let sent = client
-        .report_inventory(request.map(|()| ReceiverStream::new(to_send).chain(end)))
-        .await;
-
-    match sent.map(tonic::Response::into_inner) {
+    let sent = match compare(&mut client, request(), node, page_size).await {
+        // A coordinator that enforces permissions refuses an RPC that it does not know.
+        Err(error) if matches!(error.code(), Code::Unimplemented | Code::PermissionDenied) => {
+            list(&mut client, request(), node, page_size).await
+        }
+        compared => compared,
+    };
+    drop(no_deletions);
+    match sent {
         Ok(response) if response.success => Ok(response),
         Ok(response) => Err(Status::aborted(response.message)),
         Err(error) => {
@@ -139,33 +140,129 @@ async fn send_inventory(
     }
 }
 
-/// Lists all chunks. Ends early if nothing receives the pages.
-async fn scan(node: &Arc<impl Storage>, page_size: usize, pages: &mpsc::Sender<wire::InventoryPage>) {
-    let page = |chunks| wire::InventoryPage {
+/// Lists the parts whose digests differ from the coordinator's.
+async fn compare(
+    client: &mut GrpcClient,
+    request: Request<()>,
+    node: &Arc<impl Storage>,
+    page_size: usize,
+) -> Result<wire::ReportInventoryResponse, Status> {
+    let (digests, to_compare) = oneshot::channel();
+    let (pages, _scanning) = pages(node, page_size, to_compare.map(Result::ok));
+    let mut answers = client
+        .compare_inventory(request.map(|()| pages))
+        .await?
+        .into_inner();
+    let mut digests = Some(digests);
+    while let Some(answer) = answers.message().await? {
+        if let Some(result) = answer.result {
+            return Ok(result);
+        }
+        if let Some(digests) = digests.take() {
+            // If the scan has ended, the stream has broken, which the next answer shows.
+            let _is_scanning = digests.send(answer.digests);
+        }
+    }
+    Err(Status::aborted(
+        "the coordinator ended the inventory without a result",
+    ))
+}
+
+/// Lists all chunks, for a coordinator that cannot compare digests.
+async fn list(
+    client: &mut GrpcClient,
+    request: Request<()>,
+    node: &Arc<impl Storage>,
+    page_size: usize,
+) -> Result<wire::ReportInventoryResponse, Status> {
+    let (pages, _scanning) = pages(node, page_size, ready(Some(Vec::new())));
+    let pages = pages.map(|page| wire::InventoryPage {
+        node_id: page.node_id,
+        chunks: page.chunks,
+    });
+    Ok(client
+        .report_inventory(request.map(|()| pages))
+        .await?
+        .into_inner())
+}
+
+/// Starts a scan, which waits for the coordinator's digests after its first page. Dropping the handle stops it.
+fn pages<S: Storage, D: Future<Output = Option<Vec<Vec<u8>>>> + Send + 'static>(
+    node: &Arc<S>,
+    page_size: usize,
+    digests: D,
+) -> (
+    impl Stream<Item = wire::ComparedPage> + use<S, D>,
+    AbortOnDropHandle<()>,
+) {
+    let (pages, to_send) = mpsc::channel(2);
+    let (completion, is_complete) = oneshot::channel();
+    let node = Arc::clone(node);
+    let scanning = tokio::spawn(async move {
+        if scan(&node, page_size, digests, &pages).await.is_some() {
+            let _is_awaited = completion.send(());
+        }
+    });
+    // The end of the stream says that all other chunks are missing, so only a complete scan may end it.
+    let end = stream::unfold(is_complete, |is_complete| async {
+        match is_complete.await {
+            Ok(()) => None,
+            Err(_) => std::future::pending().await,
+        }
+    });
+    (
+        ReceiverStream::new(to_send).chain(end),
+        AbortOnDropHandle::new(scanning),
+    )
+}
+
+/// Reports each part as equal to its digest, or lists its chunks. Returns `None` if the inventory has ended before that.
+async fn scan(
+    node: &Arc<impl Storage>,
+    page_size: usize,
+    digests: impl Future<Output = Option<Vec<Vec<u8>>>>,
+    pages: &mpsc::Sender<wire::ComparedPage>,
+) -> Option<()> {
+    let page = |chunks, same_parts| wire::ComparedPage {
         node_id: node.id(),
         chunks,
+        same_parts,
     };
-    if pages.send(page(Vec::new())).await.is_err() {
-        return;
-    }
-    let mut found = Vec::new();
-    for prefix in 0..=u8::MAX {
-        // Ending the stream after a failure would report the remaining chunks as missing.
-        loop {
-            if let Some(more) = node.scan(prefix).await {
-                found.extend(more);
-                break;
+    // The first page comes before the scan: chunks that are stored from now on are not missing.
+    pages.send(page(Vec::new(), Vec::new())).await.ok()?;
+    let digests = digests.await?;
+    let (mut listed, mut same_parts, mut unsent) = (Vec::new(), Vec::new(), 0);
+    for part in 0..=u8::MAX {
+        let chunks = loop {
+            if let Some(chunks) = node.scan(part).await {
+                break chunks;
             }
-            if timeout(RETRY_DELAY, pages.closed()).await.is_ok() {
-                return;
-            }
+            // Ending the stream after a failure would report the remaining chunks as missing.
+            timeout(RETRY_DELAY, pages.closed()).await.err()?;
+        };
+        unsent += chunks.len();
+        let expected = digests.get(usize::from(part));
+        if !chunks.is_empty() && expected.is_some_and(|expected| digest_of(&chunks).matches(expected)) {
+            same_parts.push(part);
+        } else {
+            listed.extend(chunks);
         }
-        while found.len() >= page_size || (prefix == u8::MAX && !found.is_empty()) {
-            let rest = found.split_off(found.len().min(page_size));
-            if pages.send(page(found)).await.is_err() {
-                return;
+        // Equal parts fill a page too, because the coordinator expects steady progress.
+        if unsent >= page_size || part == u8::MAX {
+            while !listed.is_empty() || !same_parts.is_empty() {
+                let chunks = listed.drain(..listed.len().min(page_size)).collect();
+                pages.send(page(chunks, take(&mut same_parts))).await.ok()?;
             }
-            found = rest;
+            unsent = 0;
         }
     }
+    Some(())
+}
+
+fn digest_of(chunks: &[wire::HeldChunk]) -> PartDigest {
+    let mut digest = PartDigest::EMPTY;
+    for chunk in chunks {
+        digest.add(&chunk.chunk_id, &chunk.hash, chunk.size.unsigned_abs());
+    }
+    digest
 }

@@ -151,6 +151,10 @@ fn is_node(host: &str) -> bool {
     host.starts_with('n')
 }
 
+fn is_inventory(path: &str) -> bool {
+    path.ends_with("/ReportInventory") || path.ends_with("/CompareInventory")
+}
+
 fn reset() -> TransportError {
     TransportError::NoResponse("connection reset".to_owned())
 }
@@ -222,6 +226,7 @@ impl Link {
             if link.network.has(Kind::SlowDisk, &host) {
                 link.network.sleep_up_to(8_000).await;
             }
+            let is_stream = is_inventory(request.uri().path());
             let Ok(mut response) = unless(&killed, routes.oneshot(request)).await.ok_or_else(reset)?;
             if link.network.homes.lock().contains_key(&host) {
                 let dialed = if link.is_neighbour_of(&host) {
@@ -232,12 +237,32 @@ impl Link {
                 response.extensions_mut().insert(Dialed(dialed));
             }
             link.travel(&host).await?;
+            if is_stream {
+                return Ok(response.map(|body| link.answers(body, host, killed)));
+            }
             if is_node(&host) && link.network.has(Kind::BadMemory, &link.from) {
                 let flip = |part: Bytes| part.iter().map(|byte| byte ^ 1).collect::<Bytes>();
                 return Ok(response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(flip)))));
             }
             Ok(response.map(Body::new))
         })
+    }
+
+    /// Passes on the answers to an inventory. Producing them is the work of the host, so it ends with that program.
+    fn answers(self, body: axum::body::Body, host: String, killed: CancellationToken) -> Body {
+        let state = (BodyStream::new(body), self, host, killed);
+        let frames = stream::unfold(state, async |(mut body, link, host, killed)| {
+            let frame = match unless(&killed, body.next()).await {
+                Some(frame) => frame?.ok(),
+                None => None,
+            };
+            let has_arrived = link.travel(&host).await.is_ok();
+            let frame = frame
+                .filter(|_| has_arrived)
+                .ok_or_else(|| Status::unavailable("connection reset"));
+            Some((frame, (body, link, host, killed)))
+        });
+        Body::new(StreamBody::new(frames.fuse()))
     }
 
     /// Passes on the pages of an inventory. The stream breaks if its sender is gone.
@@ -281,7 +306,7 @@ impl Transport for Link {
                     .insert(AUTHORIZATION, format!("Bearer {token}").parse().unwrap());
             }
             let _waiting = gone.clone().drop_guard();
-            let body = if head.uri.path().ends_with("/ReportInventory") {
+            let body = if is_inventory(head.uri.path()) {
                 link.clone().stream(body, gone)
             } else {
                 let body = Full::new(body.collect().await.map_err(|_| reset())?.to_bytes());

@@ -2,10 +2,23 @@
 
 use zephyrfs_core::id::{ChunkId, digest};
 use zephyrfs_core::repair::Listed;
+use zephyrfs_proto::inventory::part_of;
 
 /// Maximum number of chunks in an inventory, and of expected chunks. If a node stores more, the next inventory checks
 /// the others.
 pub(super) const MAX_CHUNKS: usize = 8_000_000;
+
+/// Returns the short digest that stands for a chunk. Its first byte is the chunk's part, so that a part is a range.
+pub(super) fn key_of(chunk: &ChunkId) -> u64 {
+    let mut bytes = digest(chunk).to_be_bytes();
+    bytes[0] = part_of(chunk.as_str()).unwrap_or(bytes[0]);
+    u64::from_be_bytes(bytes)
+}
+
+/// Returns the part in which a key lies.
+pub(super) const fn part_of_key(key: u64) -> u8 {
+    key.to_be_bytes()[0]
+}
 
 /// Chunks that were stored on a node when its inventory began, and which of them it has reported. Uses nine bytes per
 /// chunk.
@@ -17,7 +30,7 @@ pub(super) struct ExpectedChunks {
 }
 
 impl ExpectedChunks {
-    /// Creates a list from digests of chunk ids. No chunk is reported yet.
+    /// Creates a list from the results of [`key_of`]. No chunk is reported yet.
     pub(super) fn new(mut digests: Vec<u64>) -> Self {
         digests.sort_unstable();
         digests.dedup();
@@ -28,9 +41,17 @@ impl ExpectedChunks {
 
     /// Marks a chunk as reported.
     pub(super) fn mark_reported(&mut self, chunk: &ChunkId) {
-        if let Ok(position) = self.digests.binary_search(&digest(chunk)) {
+        if let Ok(position) = self.digests.binary_search(&key_of(chunk)) {
             self.reported[position] = true;
         }
+    }
+
+    /// Marks all chunks of a part as reported, and returns their number.
+    pub(super) fn mark_part_reported(&mut self, part: u8) -> usize {
+        let start = self.digests.partition_point(|key| part_of_key(*key) < part);
+        let end = self.digests.partition_point(|key| part_of_key(*key) <= part);
+        self.reported[start..end].fill(true);
+        end - start
     }
 
     /// Returns true if the node may have more chunks than are in the list.
@@ -49,7 +70,7 @@ impl ExpectedChunks {
 
     /// Returns true if a chunk is in the list.
     pub(super) fn contains(&self, chunk: &ChunkId) -> bool {
-        self.digests.binary_search(&digest(chunk)).is_ok()
+        self.digests.binary_search(&key_of(chunk)).is_ok()
     }
 
     /// Returns true if all expected chunks were reported.
@@ -60,21 +81,21 @@ impl ExpectedChunks {
     /// Returns true if a chunk was expected and not reported.
     pub(super) fn is_missing(&self, chunk: &ChunkId) -> bool {
         self.digests
-            .binary_search(&digest(chunk))
+            .binary_search(&key_of(chunk))
             .is_ok_and(|position| !self.reported[position])
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use zephyrfs_core::id::{ChunkId, digest};
+    use zephyrfs_core::id::ChunkId;
 
-    use super::ExpectedChunks;
+    use super::{ExpectedChunks, key_of};
 
     #[test]
     fn only_expected_chunks_can_be_missing() {
         let [a, b, later] = ["a", "b", "later"].map(ChunkId::from);
-        let mut expected = ExpectedChunks::new(vec![digest(&b), digest(&a), digest(&a)]);
+        let mut expected = ExpectedChunks::new(vec![key_of(&b), key_of(&a), key_of(&a)]);
         expected.mark_reported(&b);
         expected.mark_reported(&b);
         assert!(!expected.is_complete());

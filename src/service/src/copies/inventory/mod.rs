@@ -5,6 +5,8 @@
 //! node reads its disks for minutes, and a chunk that is stored in the meantime may be in a part that it has already
 //! read.
 //!
+//! A node need not list a part of its chunks that equals the copies that were stored on it when the inventory began.
+//!
 //! To limit memory, only a short digest is kept of each expected chunk, and few inventories run at a time. If two
 //! chunks have the same digest, one of them may not be recognized as missing.
 
@@ -18,17 +20,18 @@ use zephyrfs_core::command::{
     HeldChunk, PAGE, RecordInventory, ReportOrder, ReviewDisks, RevokeDeletions, TaskRef,
 };
 use zephyrfs_core::engine::{At, Freshness};
-use zephyrfs_core::id::{ChunkId, NodeId, digest};
+use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::missing_disk;
-use zephyrfs_core::row::{CopyState, DiskEvidence, TaskKind};
+use zephyrfs_core::row::{ChunkRow, CopyState, DiskEvidence, TaskKind};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_proto::inventory::{PARTS, PartDigest};
 
 use super::{Copies, validate};
 use crate::base::{
     Base, ChunkDescription, InvalidField, NodeProcess, ServiceError, local_at, unexpected_response,
 };
-use expected::{ExpectedChunks, MAX_CHUNKS};
+use expected::{ExpectedChunks, MAX_CHUNKS, key_of, part_of_key};
 use slots::InventorySlot;
 
 pub(crate) use slots::InventorySlots;
@@ -41,6 +44,8 @@ pub struct Inventory {
     expected: ExpectedChunks,
     absent: ExpectedChunks,
     leaving: ExpectedChunks,
+    /// Digests of the parts of `expected`. A part that the node has called equal is unknown from then on.
+    parts: Vec<PartDigest>,
     order: Option<ReportOrder>,
     /// Time at which the inventory began, by the engine's clock.
     began: Timestamp,
@@ -127,13 +132,14 @@ impl Copies {
             .map(|row| row.disk.since)
             .fold(self.base.now(), Timestamp::max);
         self.revoke_restored_deletions(&slot.node, &value).await?;
-        let [expected, absent, leaving] = self.chunks_by_state(&slot.node).await?;
+        let ([expected, absent, leaving], parts) = self.chunks_by_state(&slot.node).await?;
         Ok(Inventory {
             base: Arc::clone(&self.base),
             began,
             expected,
             absent,
             leaving,
+            parts,
             order,
             slot,
             taken: InventoryResult::default(),
@@ -186,21 +192,38 @@ impl Copies {
         Ok(())
     }
 
-    async fn chunks_by_state(&self, node: &NodeId) -> Result<[ExpectedChunks; 3], ServiceError> {
+    async fn chunks_by_state(
+        &self,
+        node: &NodeId,
+    ) -> Result<([ExpectedChunks; 3], Vec<PartDigest>), ServiceError> {
+        let mut parts = vec![PartDigest::EMPTY; PARTS];
         let mut lists =
             [CopyState::Stored, CopyState::Missing, CopyState::Deleting].map(|state| (state, Vec::new()));
         let mut scan = self.base.scan_node(node, None);
         while let Some(items) = scan.next_page().await? {
+            for (id, row) in &items {
+                add_to_part(&mut parts, node, id, row);
+            }
             for (state, digests) in &mut lists {
                 let matching = items.iter().filter(|(_, row)| row.state_on(node) == Some(*state));
                 digests.extend(
                     matching
-                        .map(|(id, _)| digest(&id.public()))
+                        .map(|(id, _)| key_of(&id.public()))
                         .take(MAX_CHUNKS - digests.len()),
                 );
             }
         }
-        Ok(lists.map(|(_, digests)| ExpectedChunks::new(digests)))
+        Ok((lists.map(|(_, digests)| ExpectedChunks::new(digests)), parts))
+    }
+}
+
+/// Adds a node's copy to the digest of its part. That part must be listed if a report of the copy could change a row.
+fn add_to_part(parts: &mut [PartDigest], node: &NodeId, id: &ChunkId, row: &ChunkRow) {
+    let part = &mut parts[usize::from(part_of_key(key_of(&id.public())))];
+    if id.is_previous() || !row.other_sizes.is_empty() {
+        *part = PartDigest::UNKNOWN;
+    } else if row.state_on(node) == Some(CopyState::Stored) {
+        part.add(id.as_str(), row.hash.as_str(), row.size.get());
     }
 }
 
@@ -218,6 +241,29 @@ impl Inventory {
     /// Waits until a newer inventory of the same node begins. This one must then be dropped.
     pub fn replaced(&self) -> WaitForCancellationFutureOwned {
         self.slot.replaced.clone().cancelled_owned()
+    }
+
+    /// Returns the digests of the copies that were stored on the node when the inventory began, by part.
+    pub fn digests(&self) -> Vec<Vec<u8>> {
+        self.parts.iter().map(|part| part.to_bytes()).collect()
+    }
+
+    /// Counts the chunks of parts whose digests the node has found equal to its own as reported. Returns their number.
+    ///
+    /// # Errors
+    /// `Invalid` if a part has no digest, or is named twice.
+    pub fn take_same(&mut self, parts: &[u8]) -> Result<u64, ServiceError> {
+        let mut chunks = 0;
+        for &part in parts {
+            let digest = std::mem::replace(&mut self.parts[usize::from(part)], PartDigest::UNKNOWN);
+            if digest == PartDigest::UNKNOWN {
+                let problem = format!("must not contain {part}, which has no digest or was named before");
+                return Err(InvalidField::new("same_parts", problem).into());
+            }
+            chunks += self.expected.mark_part_reported(part) as u64;
+        }
+        self.taken.chunks += chunks;
+        Ok(chunks)
     }
 
     /// Compares chunks that the node reported, and records differences.
