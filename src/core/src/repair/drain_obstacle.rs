@@ -7,7 +7,7 @@ mod text;
 use super::{HiddenCopies, Hold, NodeLiveness, NodeLookup, Outage, explains_report, hold};
 use crate::NodeMap;
 use crate::id::{ChunkId, NodeId};
-use crate::row::{ChunkRow, ClusterRow, Drain, HeartbeatRow};
+use crate::row::{ChunkRow, ClusterRow, Drain, HeartbeatRow, ObservedState};
 
 /// Reason why a node without stored copies cannot be switched off.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -125,11 +125,11 @@ impl<'a> DrainCheck<'a> {
     /// the leader to ask for an inventory.
     pub fn unexplained_chunks(&self, has_inventories: bool) -> Option<Obstacle> {
         let row = self.node.row;
+        let reported = self.beat.map_or(0, |beat| beat.stats.chunks_stored);
         // The last number of a silent node includes the copies that were replaced since. But its machine may run under a new id.
         if !row.serves_reads() && self.nodes.successors().hint_for(&self.node).is_none() {
-            return None;
+            return self.unexplained_at_start(reported);
         }
-        let reported = self.beat.map_or(0, |beat| beat.stats.chunks_stored);
         let reports_more = reported > self.known;
         let can_be_asked = has_inventories && row.kind().sends_inventories();
         if can_be_asked && (row.kind().verifies() || reports_more) {
@@ -143,6 +143,17 @@ impl<'a> DrainCheck<'a> {
         } else {
             None
         }
+    }
+
+    /// Returns the obstacle if a node that became inactive during its drain has reported more chunks than it was known to have.
+    /// Nodes with inventories reveal a lost state themselves. If a node was inactive before, nothing says how many copies were replaced.
+    fn unexplained_at_start(&self, reported: u64) -> Option<Obstacle> {
+        let row = self.node.row;
+        let was_active =
+            matches!(row.observed, ObservedState::Inactive { since, .. } if since >= self.drain.since);
+        let known = self.known.saturating_add(self.drain.copies);
+        (was_active && !row.kind().sends_inventories() && reported > known)
+            .then_some(Obstacle::Unlisted { reported, known })
     }
 
     /// Returns true if the node has sent an inventory since the drain began and since it last started.

@@ -469,28 +469,33 @@ impl<W: World> Story<'_, W> {
                         .begin(Kind::DeadNode, node, &mut Dice::seed_from_u64(0))
                         .await;
                 }
-                Ok(drain) if drain["status"] == "inactive" => {
-                    self.silent_drains.insert(node);
-                    continue;
-                }
-                // Its copies were forgotten while it was away, and no inventory can show that they are the ones it reports.
-                Ok(drain)
-                    if self.plan.is_foreign
-                        && self.silent_drains.contains(&node)
-                        && drain["obstacle"]
-                            .as_str()
-                            .is_some_and(|text| text.contains("unregister it")) =>
-                {
+                Ok(drain) => {
+                    if drain["status"] == "inactive" {
+                        self.silent_drains.insert(node);
+                    }
+                    if !self.gives_up(node, &drain) {
+                        continue;
+                    }
                     self.note(format!("{id} is given up and switched off"));
                     self.world
                         .begin(Kind::DeadNode, node, &mut Dice::seed_from_u64(0))
                         .await;
                 }
                 Err(ClientError::Rejected { .. }) => {}
-                Ok(_) | Err(_) => continue,
+                Err(_) => continue,
             }
             self.draining.remove(&node);
         }
+    }
+
+    /// Returns true if the operator follows the advice to unregister a foreign node. Its copies were forgotten while it was away, and no
+    /// inventory can show that they are the ones it reports. After a restore, the operator keeps a disk that may have unknown chunks.
+    fn gives_up(&self, node: usize, drain: &Value) -> bool {
+        let is_advised = drain["obstacle"]
+            .as_str()
+            .is_some_and(|text| text.contains("unregister it"));
+        let may_have_unknown_chunks = self.was_restored() && !self.world.truth()[node].chunks.is_empty();
+        self.plan.is_foreign && self.silent_drains.contains(&node) && is_advised && !may_have_unknown_chunks
     }
 
     async fn approve(&mut self) -> bool {

@@ -98,6 +98,10 @@ fn reported_chunks_that_no_row_explains_are_an_obstacle() {
         (old_store("a"), 9, true, inventory(false)),
         (basic_node("a"), 10, true, None),
         (basic_node("a"), 9, true, unlisted(9)),
+        (basic_node("a").silent_for(100), 10, true, None),
+        (basic_node("a").silent_for(100), 9, true, unlisted(9)),
+        // It was inactive before its drain.
+        (basic_node("a").silent_for(1_001), 0, true, None),
     ] {
         let nodes = four_stores([node.clone().draining()]);
         let mut check = check(&node.id, &nodes).unwrap();
