@@ -14,6 +14,7 @@ mod disks;
 mod error;
 mod follow;
 mod join;
+mod limits;
 mod metrics;
 mod node;
 mod program;
@@ -40,6 +41,7 @@ pub use disk::{FileSystem, Lock, OpenFile, Space};
 use disks::Disks;
 pub use error::Error;
 use error::StartError;
+pub use limits::Limits;
 use metrics::Metrics;
 use node::{Node, Profile, Registration, keep_up, take_part};
 pub use program::main;
@@ -65,6 +67,8 @@ pub struct Settings {
     pub scrub: Duration,
     /// Time after which a disk that does not answer has failed.
     pub disk_timeout: Duration,
+    /// The limits of its owner.
+    pub limits: Limits,
 }
 
 /// A node within this process. Dropping its routes and its work kills it.
@@ -154,9 +158,11 @@ fn assemble(
         random,
     )?;
     let (node, confirming) = Node::new(disks, links, Metrics::new()?);
+    let mut capabilities = settings.capabilities;
+    capabilities.extend(settings.limits.capabilities());
     let (changes, profile) = watch::channel(Profile {
         addresses: settings.addresses,
-        capabilities: settings.capabilities,
+        capabilities,
     });
     let registration = Registration {
         profile,

@@ -7,8 +7,8 @@ use zephyrfs_proto::capability;
 use zephyrfs_server::http::ServerOptions;
 use zephyrfs_tls::{Acceptor, Certificates, Port, TICKET_SIZES_CAPABILITY, TICKETS_CAPABILITY};
 
-use crate::Settings;
 use crate::args::Args;
+use crate::{Limits, Settings};
 
 /// Range of the limit on open connections.
 const MAX_CONNECTIONS: usize = 1_024;
@@ -31,6 +31,13 @@ pub(super) fn node(args: &Args, address: String) -> Settings {
         addresses: vec![address],
         capabilities: capabilities(args),
         heartbeat: args.heartbeat,
+        limits: Limits {
+            away_for: args.away_for,
+            upload_rate: args.upload_rate,
+            download_rate: args.download_rate,
+            monthly_traffic: args.monthly_traffic,
+            ..Limits::default()
+        },
     }
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn api_of(machine: Machine) -> axum::Router {
         heartbeat: None,
         scrub: MINUTE,
         disk_timeout: MINUTE,
+        limits: crate::Limits::default(),
     };
     let coordinators = [Uri::from_static("http://coordinator")];
     let node = embed(
