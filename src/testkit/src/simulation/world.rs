@@ -227,6 +227,7 @@ impl Simulation {
             heartbeat: None,
             scrub: beat * SCRUB,
             disk_timeout: beat * 3,
+            limits: zephyrfs_store::Limits::default(),
         };
         let is_at_home = self.plan.has_homes;
         if is_at_home {
