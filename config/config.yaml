@@ -79,6 +79,8 @@ coordinator:
   repair_delay: 15m
   repair_delay_few: 3m
   repair_delay_last: 1m
+  # Longest time for which repair waits for a node that sleeps, has announced a pause, or has used up its monthly traffic.
+  max_away: 7d
   # Time for which unreferenced chunks are kept before nodes delete them. Deleted files can be restored for as long.
   gc_grace: 1h
   # Time after which an upload expires if its client does not renew it.

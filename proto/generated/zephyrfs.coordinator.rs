@@ -1789,6 +1789,10 @@ pub struct CreateInvitationRequest {
     #[prost(string, tag = "4")]
     #[serde(default)]
     pub node_id: ::prost::alloc::string::String,
+    /// Time for which these nodes may sleep unless they declare another, such as `3d`; at most `coordinator.max_away`. Empty: none.
+    #[prost(string, tag = "5")]
+    #[serde(default)]
+    pub away_for: ::prost::alloc::string::String,
 }
 /// A new invitation.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]

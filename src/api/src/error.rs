@@ -207,7 +207,9 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
         Rejection::TokenNotFound { .. } => {
             domain_error(Code::NotFound, StatusCode::NOT_FOUND, "token not found")
         }
-        Rejection::TokenNotForNode { .. } | Rejection::ForeignFile { .. } => {
+        Rejection::TokenNotForNode { .. }
+        | Rejection::ForeignFile { .. }
+        | Rejection::NeedsOperator { .. } => {
             failure(Code::PermissionDenied, StatusCode::FORBIDDEN, "forbidden")
         }
         Rejection::UploadNotFound { .. } => {

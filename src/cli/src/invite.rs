@@ -25,6 +25,9 @@ pub(crate) struct InviteArgs {
     /// Zone of these nodes, whatever they claim
     #[arg(long, value_parser = values::id)]
     zone: Option<String>,
+    /// Time for which these nodes may sleep before their chunks are copied, unless their owners declare another; at most coordinator.max_away
+    #[arg(long, value_name = "DURATION", value_parser = values::maintenance_duration)]
+    away_for: Option<Duration>,
     /// Id of the node. With that of an existing one, it joins again with its chunks, and its earlier token ends
     #[arg(long, value_name = "ID", value_parser = values::id, conflicts_with = "uses")]
     node: Option<String>,
@@ -61,8 +64,12 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
         )));
     };
     // A new cluster takes a moment to get its data version. If that is not the reason, the request explains it.
+    let (version, feature) = match args.away_for {
+        Some(_) => (16, "an invitation with --away-for"),
+        None => (15, "an invitation"),
+    };
     for _ in 0..3 {
-        match session.require_version(15, "an invitation").await {
+        match session.require_version(version, feature).await {
             Err(CliError::Rejected(_)) => tokio::time::sleep(Duration::from_secs(1)).await,
             checked => {
                 checked?;
@@ -76,6 +83,9 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
         uses: args.uses,
         zone: args.zone.unwrap_or_default(),
         node_id: node.clone(),
+        away_for: args
+            .away_for
+            .map_or_else(String::new, |span| format!("{}s", span.as_secs())),
     };
     let created = session
         .send(session.api().create_invitation(&body))

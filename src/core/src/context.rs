@@ -92,6 +92,11 @@ impl Context {
         self.version >= Version::DIRECTORY
     }
 
+    /// Returns true if nodes have [`Terms`](crate::row::Terms): sleep, limits on their traffic, and requests of their own.
+    pub fn honours_terms(&self) -> bool {
+        self.version >= Version::DIRECTORY
+    }
+
     /// Returns true if a node that outlives its decommission is unregistered again once it stops.
     pub fn completes_decommissions(&self) -> bool {
         self.version >= Version::WITNESSES

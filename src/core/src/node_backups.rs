@@ -86,10 +86,10 @@ pub fn holders(nodes: &NodeMap) -> Vec<NodeLiveness<'_>> {
     let size = sizes.max().unwrap_or(ByteSize::ZERO);
     let mut candidates: Vec<_> = nodes.nodes().filter(can_hold).collect();
     candidates.sort_by_cached_key(|node| {
-        let is_flapping = node.row.contact.returns > 1;
+        let is_often_away = node.row.contact.returns > 1 || node.row.disk.terms.may_sleep();
         (
             !is_own(node),
-            is_flapping,
+            is_often_away,
             *blake3::hash(node.id.as_str().as_bytes()).as_bytes(),
         )
     });

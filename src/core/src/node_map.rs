@@ -49,6 +49,7 @@ pub struct NodeMap {
     witnesses: OnceLock<Witnesses>,
     sites: OnceLock<Sites>,
     late_after: Millis,
+    max_away: Millis,
 }
 
 impl NodeMap {
@@ -79,6 +80,7 @@ impl NodeMap {
             witnesses: OnceLock::new(),
             sites: OnceLock::new(),
             late_after: input.brake.late_after,
+            max_away: input.brake.max_away,
         };
         if input.can_verify {
             let verifiers = map.nodes().filter(|node| is_verifier(node.row));
@@ -116,6 +118,12 @@ impl NodeMap {
     /// Returns true if a node accepts chunks unless it is full.
     pub fn is_active(&self, id: &NodeId) -> bool {
         self.find(id).is_some_and(|(row, _)| row.accepts_copies())
+    }
+
+    /// Returns true if a node is silent, as its owner has announced and the operator allows.
+    pub fn is_asleep(&self, node: &NodeRow) -> bool {
+        node.asleep_until(self.max_away)
+            .is_some_and(|until| self.now < until)
     }
 
     /// Returns true if a node said in its last heartbeat that it has no space for a chunk.

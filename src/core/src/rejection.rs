@@ -266,6 +266,15 @@ pub enum Rejection {
         /// The rule and the next step, in words.
         reason: String,
     },
+    /// A node has asked for a change of its own state that only an operator may make.
+    #[error("node {node} cannot do this itself: {reason}")]
+    #[serde(rename = "NeedsOperator@16")]
+    NeedsOperator {
+        /// Id of the node.
+        node: NodeId,
+        /// The rule and the next step, in words.
+        reason: String,
+    },
 }
 
 impl Rejection {

@@ -187,6 +187,7 @@ pub(crate) fn node_map(nodes: impl IntoIterator<Item = TestNode>) -> NodeMap {
             ratio_permille: 300,
             window: Millis::from_seconds(60),
             late_after: Millis::from_seconds(49),
+            max_away: Millis::from_seconds(86_400),
         },
         can_verify: true,
     };

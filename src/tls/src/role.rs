@@ -60,6 +60,10 @@ pub enum Permission {
     DeleteFiles,
     /// Reports what a storage node does and has.
     ActForNode,
+    /// Reads the progress of a drain.
+    WatchDrain,
+    /// Pauses a storage node, decommissions it, or ends that.
+    ControlNode,
     /// Changes storage nodes, repair or the cluster.
     Operate,
 }
@@ -82,11 +86,17 @@ impl Permission {
     /// Returns the lowest role with the permission.
     pub const fn lowest_role(self) -> Role {
         match self {
-            Self::Nothing | Self::UseNodes | Self::ExplainChunks | Self::Read | Self::ReadAll => Role::Viewer,
+            Self::Nothing
+            | Self::UseNodes
+            | Self::ExplainChunks
+            | Self::Read
+            | Self::ReadAll
+            | Self::WatchDrain => Role::Viewer,
             Self::Join => Role::Invitation,
             Self::RegisterFiles | Self::DeleteFiles => Role::Client,
             Self::ActForNode => Role::Node,
-            Self::Operate => Role::Operator,
+            // A node has it only for itself.
+            Self::ControlNode | Self::Operate => Role::Operator,
         }
     }
 }
@@ -123,13 +133,19 @@ impl Role {
             | (_, Permission::Nothing)
             | (
                 Self::Viewer | Self::Client | Self::Node,
-                Permission::Read | Permission::ReadAll | Permission::UseNodes | Permission::ExplainChunks,
+                Permission::Read
+                | Permission::ReadAll
+                | Permission::UseNodes
+                | Permission::ExplainChunks
+                | Permission::WatchDrain,
             )
             | (Self::JoinedNode, Permission::UseNodes | Permission::ExplainChunks)
             | (Self::Invitation, Permission::Join)
             | (Self::Client, Permission::RegisterFiles | Permission::DeleteFiles) => Some(Extent::All),
-            (Self::Node, Permission::RegisterFiles | Permission::ActForNode)
-            | (Self::JoinedNode, Permission::ActForNode) => Some(Extent::OwnNode),
+            (Self::Node, Permission::RegisterFiles | Permission::ActForNode | Permission::ControlNode)
+            | (Self::JoinedNode, Permission::ActForNode | Permission::ControlNode | Permission::WatchDrain) => {
+                Some(Extent::OwnNode)
+            }
             (Self::Viewer | Self::Client | Self::Node | Self::JoinedNode | Self::Invitation, _) => None,
         }
     }
@@ -163,8 +179,10 @@ impl Grant {
 
     /// Returns the extent of a permission; `None` if the grant does not include it.
     pub fn extent(&self, permission: Permission) -> Option<Extent> {
-        let is_beyond = matches!(permission, Permission::ReadAll | Permission::ExplainChunks)
-            && !self.prefixes.is_empty();
+        let is_beyond = matches!(
+            permission,
+            Permission::ReadAll | Permission::ExplainChunks | Permission::WatchDrain
+        ) && !self.prefixes.is_empty();
         self.role.extent(permission).filter(|_| !is_beyond)
     }
 }

@@ -78,6 +78,10 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "ReportKnowledge"
         | "FetchBackup"
         | "ReturnBackup"
+        | "DecommissionNode"
+        | "CancelDrain"
+        | "ActivateNode"
+        | "MaintainNode"
         | "UpdateChunkLocations" => &["n1", "operator"],
         "ListTokens" => &["operator"],
         "GetNetworkStatus" | "GetNetworkStats" | "GetDrainStatus" | "GetRepairStatus" | "GetDeletions"

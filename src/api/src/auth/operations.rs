@@ -1,8 +1,8 @@
 //! Permission that each operation needs. Routes of the REST API have the operation id of the RPC that does the same.
 
 use zephyrfs_tls::Permission::{
-    self, ActForNode, DeleteFiles, ExplainChunks, Join, Nothing, Operate, Read, ReadAll, RegisterFiles,
-    UseNodes,
+    self, ActForNode, ControlNode, DeleteFiles, ExplainChunks, Join, Nothing, Operate, Read, ReadAll,
+    RegisterFiles, UseNodes, WatchDrain,
 };
 
 /// An operation of the API.
@@ -50,7 +50,7 @@ static OPERATIONS: &[Operation] = &[
     operation("GetNetworkStats", ReadAll),
     operation("ExplainChunk", ExplainChunks),
     operation("ListTasks", ReadAll),
-    operation("GetDrainStatus", ReadAll),
+    operation("GetDrainStatus", WatchDrain),
     operation("GetRepairStatus", ReadAll),
     operation("GetDeletions", ReadAll),
     operation("GetDatabaseStats", ReadAll),
@@ -86,10 +86,10 @@ static OPERATIONS: &[Operation] = &[
     operation("JoinNode", Join),
 
     operation("DrainNode", Operate),
-    operation("DecommissionNode", Operate),
-    operation("CancelDrain", Operate),
-    operation("ActivateNode", Operate),
-    operation("MaintainNode", Operate),
+    operation("DecommissionNode", ControlNode),
+    operation("CancelDrain", ControlNode),
+    operation("ActivateNode", ControlNode),
+    operation("MaintainNode", ControlNode),
     operation("ReleaseRepair", Operate),
     operation("PauseRepair", Operate),
     operation("ResumeRepair", Operate),
@@ -139,7 +139,7 @@ impl Operation {
 
     /// Returns true if each call is written to the audit log.
     pub(super) fn is_administrative(self) -> bool {
-        matches!(self.permission, Operate | Join) || self.name == "UnregisterNode"
+        matches!(self.permission, Operate | ControlNode | Join) || self.name == "UnregisterNode"
     }
 
     /// Returns true if a call can last much longer than a token.
@@ -152,7 +152,10 @@ impl Operation {
 
     /// Returns true if a call changes nothing.
     pub(crate) const fn is_read(self) -> bool {
-        matches!(self.permission, Read | ReadAll | UseNodes | ExplainChunks)
+        matches!(
+            self.permission,
+            Read | ReadAll | UseNodes | ExplainChunks | WatchDrain
+        )
     }
 
     /// Returns true if a replica may answer a call from its own state.

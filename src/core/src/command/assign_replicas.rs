@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::copies::{NewTask, count_towards_target, is_readable};
+use super::copies::{COUNTED_STATES, NewTask, count, count_towards_target, is_readable};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId};
+use crate::placement::steady_copies;
 use crate::response::Response;
-use crate::row::{ChunkCopy, ChunkRow, CopyState, TaskReason};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskReason};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -126,6 +127,11 @@ impl AssignReplicas {
                 has_source(row, target, &[CopyState::Stored], view)
             }
             Some(CopyState::Stored | CopyState::Deleting) => false,
+            Some(CopyState::Missing) | None if copy.reason == TaskReason::Extra => {
+                let is_steady = |node: &NodeRow| node.keeps_copies() && !node.disk.terms.may_sleep();
+                count(row, &COUNTED_STATES, view, is_steady) < steady_copies(row.wanted(self.wanted as usize))
+                    && has_source(row, target, &[CopyState::Stored], view)
+            }
             Some(CopyState::Missing) | None => {
                 let sources = [CopyState::Stored, CopyState::Assigned, CopyState::Missing];
                 count_towards_target(row, view, copy.replaces.as_ref(), context)

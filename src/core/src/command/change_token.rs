@@ -111,7 +111,7 @@ impl ChangeToken {
         let known = view.tokens.get(&self.token);
         let Some(
             invitation @ TokenRow {
-                kind: TokenKind::Invitation { uses, zone },
+                kind: TokenKind::Invitation { uses, zone, away_for },
                 ..
             },
         ) = view.tokens.get(id).filter(|row| !row.is_expired(context.now))
@@ -153,6 +153,7 @@ impl ChangeToken {
             node: Some(node.clone()),
             kind: TokenKind::JoinedNode {
                 zone: zone.clone().or_else(earlier_zone),
+                away_for: *away_for,
             },
             ..invitation.clone()
         };
@@ -160,6 +161,7 @@ impl ChangeToken {
             kind: TokenKind::Invitation {
                 uses,
                 zone: zone.clone(),
+                away_for: *away_for,
             },
             ..invitation.clone()
         };

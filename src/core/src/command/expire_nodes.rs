@@ -69,9 +69,10 @@ impl ExpireNodes {
             }
             if matches!(node.desired, DesiredState::Maintenance { until } if until <= context.now) {
                 changed.desired = DesiredState::InService;
-                // If the node is late, the normal delays apply from now on.
+                // If the node is late, the normal delays apply from now on. Its own pauses must not add up that way.
                 if let ObservedState::Inactive { since, .. } = &mut changed.observed
                     && context.requires_proof()
+                    && !node.is_paused()
                 {
                     *since = context.now;
                 }

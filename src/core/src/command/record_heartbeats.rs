@@ -83,6 +83,9 @@ impl RecordHeartbeats {
             if is_named && node.disk.shared_at.is_some_and(is_over) {
                 changed.get_or_insert_with(|| NodeRow::clone(node)).disk.shared_at = None;
             }
+            if let Some(changed) = &mut changed {
+                changed.disk.terms = node.terms_on_contact(self.inactive_after, context);
+            }
             mutations.extend(changed.map(|changed| Mutation::PutNode(id.clone(), Box::new(changed))));
         }
         Effects {

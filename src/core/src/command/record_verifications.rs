@@ -10,9 +10,12 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
 use crate::repair::addresses_to_test;
 use crate::response::Response;
-use crate::row::{Cause, ChunkRow, CopyState, NodeRow, Reach, Sighting, TaskKind, TaskRow};
+use crate::row::{Cause, ChunkRow, CopyState, NodeRow, Reach, Sighting, TaskKind, TaskReason, TaskRow};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
+
+/// A download may time out if its sender's limit alone makes it last this long, because clients share that limit.
+const SLOW_DOWNLOAD: Millis = Millis::from_seconds(1);
 
 /// Ends tasks to verify copies.
 ///
@@ -54,6 +57,32 @@ pub struct Verification {
 }
 
 impl Verification {
+    /// Returns the result without the failures that the limits of the nodes explain.
+    fn without_excused(&self, witness: &NodeId, task: &TaskRow, view: &View) -> Self {
+        // Current nodes audit with a few bytes, so they still find a throttled node that hangs.
+        let is_small = task.reason == TaskReason::Audit
+            && view.nodes.get(witness).is_some_and(|node| node.follows_cluster());
+        let is_blamed = |id: &&NodeId| {
+            let Some(node) = view.nodes.get(*id) else {
+                return true;
+            };
+            let terms = &node.disk.terms;
+            let is_slow = !is_small && terms.time_to_send(task.size) >= SLOW_DOWNLOAD;
+            let is_excused = match self.failure_of(id) {
+                Some(Cause::Refused) => terms.is_in_reserve(),
+                Some(Cause::Timeout) => is_slow,
+                Some(Cause::Unknown) => terms.is_in_reserve() || is_slow,
+                Some(Cause::Connection | Cause::Certificate | Cause::Content) | None => false,
+            };
+            !is_excused && !node.is_exhausted()
+        };
+        Self {
+            bad: self.bad.iter().filter(is_blamed).cloned().collect(),
+            unreachable: self.unreachable.iter().filter(is_blamed).cloned().collect(),
+            ..self.clone()
+        }
+    }
+
     fn failure_of(&self, id: &NodeId) -> Option<Cause> {
         let named = || {
             self.causes
@@ -107,6 +136,7 @@ impl RecordVerifications {
             let Some(result) = results.get(&task.id).filter(is_fresh) else {
                 continue;
             };
+            let result = &result.without_excused(&self.node, task, view);
             let mut end = Some(Mutation::DeleteTask(self.node.clone(), id.clone()));
             // A newer row has other content than the node has read.
             if let Some(known) = view
@@ -173,9 +203,11 @@ impl RecordVerifications {
             .tasks
             .iter()
             .filter(|((node, _), task)| *node == self.node && task.kind == TaskKind::Replicate);
-        for (row, result) in
-            fetches.filter_map(|((_, id), task)| view.chunks.get(id).zip(results.get(&task.id)))
-        {
+        for ((_, chunk), task) in fetches {
+            let Some((row, result)) = view.chunks.get(chunk).zip(results.get(&task.id)) else {
+                continue;
+            };
+            let result = result.without_excused(&self.node, task, view);
             for id in row.nodes_in(CopyState::Stored).filter(|id| {
                 view.nodes
                     .get(*id)

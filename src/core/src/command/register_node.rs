@@ -99,6 +99,10 @@ impl RegisterNode {
         }
         node.disk.was_decommissioned = context.completes_decommissions()
             && known.is_some_and(|known| known.is_decommissioned() || known.disk.was_decommissioned);
+        node.disk.terms = known
+            .map(|known| known.terms_on_contact(self.inactive_after, context))
+            .unwrap_or_default()
+            .declared(&self.capabilities, context);
         let beat = HeartbeatRow {
             at: context.now,
             stats: view

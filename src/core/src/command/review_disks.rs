@@ -52,6 +52,9 @@ pub struct ReviewDisks {
     /// Nodes, each with true if its copies must not count because only its own site reaches it.
     #[serde(default, rename = "confined@16")]
     pub confined: Vec<(NodeId, bool)>,
+    /// Nodes that declared their terms before the data version could store them.
+    #[serde(default, rename = "declared@16")]
+    pub declared: Vec<NodeId>,
 }
 
 impl ReviewDisks {
@@ -78,6 +81,7 @@ impl ReviewDisks {
                 .chain(self.unreachable.iter().map(|(node, _)| node))
                 .chain(self.replaced.iter().map(|(node, _)| node))
                 .chain(self.confined.iter().map(|(node, _)| node))
+                .chain(&self.declared)
                 .cloned()
                 .collect(),
             usage: self.nodes.clone(),
@@ -134,6 +138,12 @@ impl ReviewDisks {
         for (id, shares) in &self.sharing {
             change(id, &|node| DiskState {
                 reach: node.disk.reach.sharing(*shares, context.now),
+                ..node.disk
+            });
+        }
+        for id in &self.declared {
+            change(id, &|node| DiskState {
+                terms: node.disk.terms.declared(&node.capabilities, context),
                 ..node.disk
             });
         }

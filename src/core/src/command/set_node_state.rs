@@ -7,7 +7,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{AfterDrain, DesiredState, DiskState, Drain, NodeRow, Usage};
+use crate::row::{AfterDrain, DesiredState, DiskState, Drain, NodeRow, Terms, Usage};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -40,12 +40,43 @@ pub enum NodeStateChange {
     },
     /// Cancels a drain. Rejected if the node is not draining.
     CancelDrain,
+    /// Like `Maintain`, at the node's own request.
+    #[serde(rename = "Pause@16")]
+    Pause {
+        /// Duration, counted from the decision.
+        span: Millis,
+        /// The operator's limit on the node's whole absence.
+        limit: Millis,
+    },
+    /// Decommissions the node at its own request.
+    #[serde(rename = "Leave@16")]
+    Leave,
+    /// Like `Activate`, at the node's own request.
+    #[serde(rename = "Resume@16")]
+    Resume,
+    /// Like `CancelDrain`, at the node's own request.
+    #[serde(rename = "CancelLeave@16")]
+    CancelLeave,
+}
+
+impl NodeStateChange {
+    /// Returns true if the change starts a drain.
+    pub const fn drains(self) -> bool {
+        matches!(self, Self::Drain { .. } | Self::Leave)
+    }
+
+    const fn is_own_request(self) -> bool {
+        matches!(
+            self,
+            Self::Pause { .. } | Self::Leave | Self::Resume | Self::CancelLeave
+        )
+    }
 }
 
 impl SetNodeState {
     pub(super) fn reads(&self) -> ReadSet {
         // Only a drain needs the usage, as a baseline for its progress. Counting it may take long.
-        let is_drain = matches!(self.change, NodeStateChange::Drain { .. });
+        let is_drain = self.change.drains();
         ReadSet {
             nodes: vec![self.node.clone()],
             usage: is_drain.then(|| self.node.clone()).into_iter().collect(),
@@ -65,10 +96,31 @@ impl SetNodeState {
                 node: self.node.clone(),
             });
         }
+        let is_own_request = self.change.is_own_request();
+        if is_own_request && node.desired != DesiredState::InService && !node.disk.terms.is_own_request {
+            return self.under_orders(node);
+        }
         let desired = match self.change {
-            NodeStateChange::Activate => DesiredState::InService,
-            NodeStateChange::CancelDrain if node.drain().is_some() => DesiredState::InService,
-            NodeStateChange::CancelDrain => {
+            NodeStateChange::Activate | NodeStateChange::Resume => DesiredState::InService,
+            NodeStateChange::CancelDrain | NodeStateChange::CancelLeave if node.drain().is_some() => {
+                DesiredState::InService
+            }
+            NodeStateChange::Leave => {
+                DesiredState::Draining(self.drain(AfterDrain::Remove, node, view, context))
+            }
+            NodeStateChange::Pause { span, limit } => {
+                // The limit counts from the start of the silence, so repeating the request gains no time.
+                let latest = node.silent_since().unwrap_or(context.now).plus(limit);
+                if latest <= context.now {
+                    return Err(self.refusal(
+                        "it has been away for as long as `coordinator.max_away` allows; start it first",
+                    ));
+                }
+                DesiredState::Maintenance {
+                    until: context.now.plus(span).min(latest),
+                }
+            }
+            NodeStateChange::CancelDrain | NodeStateChange::CancelLeave => {
                 return Err(Rejection::NotDraining {
                     node: self.node.clone(),
                 });
@@ -78,9 +130,14 @@ impl SetNodeState {
                 until: context.now.plus(span),
             },
         };
+        let terms = Terms {
+            is_own_request: is_own_request && desired != DesiredState::InService,
+            ..node.disk.terms
+        };
         let changed = NodeRow {
             desired,
             disk: DiskState {
+                terms,
                 was_decommissioned: false,
                 ..node.disk
             },
@@ -95,6 +152,26 @@ impl SetNodeState {
             vec![Mutation::PutNode(self.node.clone(), Box::new(changed))]
         };
         Ok(Effects { mutations, response })
+    }
+
+    /// Answers a node whose state an operator has set. It may only ask for what was ordered anyway.
+    fn under_orders(&self, node: &NodeRow) -> Result<Effects, Rejection> {
+        match node.drain() {
+            Some(drain) if self.change == NodeStateChange::Leave && drain.then == AfterDrain::Remove => {
+                Ok(Effects::answer(Response::NodeStateSet {
+                    status: node.status(),
+                }))
+            }
+            Some(_) => Err(self.refusal("an operator has ordered its drain; ask them to change that")),
+            None => Err(self.refusal("an operator has ordered its maintenance; ask them to end it")),
+        }
+    }
+
+    fn refusal(&self, reason: &str) -> Rejection {
+        Rejection::NeedsOperator {
+            node: self.node.clone(),
+            reason: reason.to_owned(),
+        }
     }
 
     /// Returns a drain that begins now. A drain that is in progress continues, possibly with another action after it.

@@ -8,7 +8,7 @@ use crate::id::NodeId;
 use crate::placement::Purpose;
 use crate::repair::{BrokenLink, NodeLiveness, NodeLookup as _};
 use crate::row::capability::CERTIFICATE_EXPIRY;
-use crate::row::{DiskEvidence, HeartbeatRow, NodeRow, NodeStatus, ObservedState};
+use crate::row::{DiskEvidence, HeartbeatRow, NodeRow, NodeStatus, ObservedState, Traffic};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// The leader counts with a view of the nodes that can be this much older.
@@ -33,7 +33,7 @@ pub(super) fn assess(facts: &Facts<'_>) -> NodeFindings {
         let is_quiet =
             facts.database_problem.is_none() && node.is_late(nodes.now, facts.settings.two_heartbeats);
         let may_be_gone = is_quiet || failing_sole_node == Some(node.id);
-        let mut kinds = problems_of(node.row, may_be_gone);
+        let mut kinds = problems_of(node.row, nodes, may_be_gone);
         if is_needed(node.row) && nodes.is_local(node.id) {
             kinds.push(ProblemKind::NodesLocal);
         }
@@ -77,14 +77,24 @@ fn is_needed(node: &NodeRow) -> bool {
     !node.is_removed() && !node.is_drained()
 }
 
-fn problems_of(node: &NodeRow, may_be_gone: bool) -> Vec<ProblemKind> {
+fn problems_of(node: &NodeRow, nodes: &NodeMap, may_be_gone: bool) -> Vec<ProblemKind> {
     let mut kinds = Vec::new();
     if !is_needed(node) {
         return kinds;
     }
     let disk = &node.disk;
-    if node.status() == NodeStatus::Inactive {
+    if nodes.is_asleep(node) {
+        kinds.push(ProblemKind::NodesAsleep);
+    } else if node.status() == NodeStatus::Inactive {
         kinds.push(ProblemKind::NodesDead);
+    }
+    if node.seems_to_sleep(nodes.now) {
+        kinds.push(ProblemKind::NodesKeepReturning);
+    }
+    match disk.terms.traffic {
+        Traffic::Plenty => {}
+        Traffic::Reserve => kinds.push(ProblemKind::NodesInReserve),
+        Traffic::Exhausted { .. } => kinds.push(ProblemKind::NodesOutOfTraffic),
     }
     if node.disk_fault().is_some() {
         kinds.push(ProblemKind::DiskFault);
@@ -138,7 +148,14 @@ fn failed_at(node: NodeLiveness<'_>, inactive_after: Millis) -> Option<Timestamp
             let timed_out_at = node.last.map(|last| last.plus(inactive_after));
             Some(since).max(timed_out_at)
         }
-        ObservedState::Active => Timestamp::earlier(disk.reach.unreachable_since, disk.lost_since()),
+        ObservedState::Active => {
+            let causes = [
+                disk.reach.unreachable_since,
+                disk.lost_since(),
+                disk.terms.exhausted_since(),
+            ];
+            causes.into_iter().flatten().min()
+        }
     }
 }
 

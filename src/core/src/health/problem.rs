@@ -88,6 +88,10 @@ problem_kinds! {
     NoSurvivingBackup, "no_surviving_backup", Notice;
     NoUpgradeBackup, "no_upgrade_backup", Notice;
     TooFewNodes, "too_few_nodes", Notice;
+    NodesAsleep, "nodes_asleep", Notice;
+    NodesOutOfTraffic, "nodes_out_of_traffic", Notice;
+    NodesInReserve, "nodes_in_reserve", Notice;
+    NodesKeepReturning, "nodes_keep_returning", Notice;
     FilesDegraded, "files_degraded", Notice;
     FilesUnconfirmed, "files_unconfirmed", Notice;
     NodesInDoubt, "nodes_in_doubt", Notice;

@@ -6,7 +6,7 @@ use super::domain::DomainPath;
 use super::headroom::{Fit, Headroom, Purpose};
 use crate::id::NodeId;
 use crate::row::capability::CHUNKS_HTTP;
-use crate::row::{DesiredState, HeartbeatRow, NodeKind, NodeRow, NodeStats, ObservedState};
+use crate::row::{DesiredState, HeartbeatRow, NodeKind, NodeRow, NodeStats, ObservedState, Terms, Traffic};
 use crate::units::{ByteSize, Timestamp};
 
 /// A node that the planner considers.
@@ -36,6 +36,8 @@ pub struct Candidate {
     pub kind: NodeKind,
     /// The node reports a faulty disk.
     pub has_disk_fault: bool,
+    /// Sleep and limits that its owner has declared.
+    pub terms: Terms,
 }
 
 /// Reason not to place a chunk on a node.
@@ -75,6 +77,8 @@ pub enum Exclusion {
     OtherProtocol,
     /// Other nodes cannot read its copies at its address.
     Unreachable,
+    /// The node has little or none of its monthly traffic left.
+    ShortOfTraffic,
 }
 
 impl fmt::Display for Exclusion {
@@ -99,6 +103,7 @@ impl fmt::Display for Exclusion {
             Self::HeldDown => f.write_str("it is held down after flapping"),
             Self::Late => f.write_str("its heartbeats are overdue"),
             Self::Unreachable => f.write_str("others cannot read its copies at its address"),
+            Self::ShortOfTraffic => f.write_str("it is short of monthly traffic"),
             Self::SharedId => f.write_str("two machines use its id"),
             Self::OtherProtocol => write!(f, "it does not have the capability {CHUNKS_HTTP}"),
         }
@@ -148,6 +153,7 @@ impl Candidate {
             is_foreign: node.disk.foreign_since.is_some(),
             kind: node.kind(),
             has_disk_fault: node.disk_fault().is_some(),
+            terms: node.disk.terms,
         }
     }
 
@@ -206,7 +212,10 @@ const fn unfit(node: &NodeRow) -> Option<Exclusion> {
             Some(Exclusion::Inactive)
         }
         (DesiredState::Draining(_), ObservedState::Active) => Some(Exclusion::Draining),
-        (DesiredState::InService, ObservedState::Active) => None,
+        (DesiredState::InService, ObservedState::Active) => match node.disk.terms.traffic {
+            Traffic::Plenty => None,
+            Traffic::Reserve | Traffic::Exhausted { .. } => Some(Exclusion::ShortOfTraffic),
+        },
     }
 }
 

@@ -25,6 +25,8 @@ pub(super) struct Chooser<'a> {
     is_eligible: &'a dyn Fn(&NodeId) -> bool,
     /// Leaves that the current chunk must not use.
     excluded: BTreeSet<u32>,
+    /// The current choice must not be a node that may sleep.
+    avoids_sleepers: bool,
     /// All eligible leaves, ascending. Computed by the first full search and reused for later chunks.
     eligible: Option<Vec<u32>>,
     /// Bytes that leaves have taken since the topology was built. Contains only leaves that were drawn.
@@ -45,6 +47,7 @@ impl<'a> Chooser<'a> {
             topology,
             reserved,
             excluded: BTreeSet::new(),
+            avoids_sleepers: false,
             eligible: None,
             rng: SmallRng::seed_from_u64(seed),
             taken: BTreeMap::new(),
@@ -59,6 +62,18 @@ impl<'a> Chooser<'a> {
     /// Replaces the set of excluded leaves.
     pub(super) fn exclude(&mut self, leaves: impl Iterator<Item = u32>) {
         self.excluded = leaves.collect();
+    }
+
+    /// Like [`Self::choose`], among the nodes that never sleep.
+    pub(super) fn choose_steady(&mut self, groups: &[LeafGroup], size: u64) -> Option<u32> {
+        self.avoids_sleepers = true;
+        let leaf = self.choose(groups, size);
+        self.avoids_sleepers = false;
+        leaf
+    }
+
+    fn is_excluded(&self, leaf: u32) -> bool {
+        self.excluded.contains(&leaf) || self.avoids_sleepers && self.topology.leaf(leaf).may_sleep
     }
 
     /// Chooses a leaf for a chunk of `size` bytes and counts these bytes as taken.
@@ -105,7 +120,7 @@ impl<'a> Chooser<'a> {
             let taken = self.taken(leaf);
             let headroom = self.topology.leaf(leaf).headroom;
             let fits = match headroom.fit(taken, size, self.purpose) {
-                _ if self.excluded.contains(&leaf) => false,
+                _ if self.is_excluded(leaf) => false,
                 _ if !(self.is_eligible)(&self.topology.leaf(leaf).id) => false,
                 Fit::Good => true,
                 Fit::LastResort => !preferred,
@@ -138,7 +153,7 @@ impl<'a> Chooser<'a> {
             for &leaf in groups.iter().flat_map(|group| leaves_in(eligible, group)) {
                 let taken = self.taken(leaf);
                 let node = self.topology.leaf(leaf);
-                if node.headroom.fit(taken, size, self.purpose) == fit && !self.excluded.contains(&leaf) {
+                if node.headroom.fit(taken, size, self.purpose) == fit && !self.is_excluded(leaf) {
                     sum += remaining_weight(node, taken);
                     fitting.push((sum, leaf));
                 }

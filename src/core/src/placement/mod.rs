@@ -7,7 +7,7 @@
 //!
 //! 1. Filters exclude nodes, each with a reason ([`Exclusion`]).
 //! 2. The copies of a chunk are spread over failure domains.
-//! 3. Nodes that are nearly full come last.
+//! 3. A second node that may sleep, and nodes that are nearly full, come last.
 //! 4. A random choice, weighted by free space and load, decides among the rest. Always taking the best node would send
 //!    every chunk to the same few nodes.
 
@@ -20,6 +20,7 @@ mod explain;
 mod headroom;
 mod misplaced;
 mod plan;
+mod sleepers;
 mod spread;
 #[cfg(test)]
 mod tests;
@@ -33,5 +34,6 @@ pub use domain::DomainPath;
 pub use explain::explain;
 pub use headroom::Purpose;
 pub use plan::{PlacementPlan, PlacementPolicy, PlanNodes};
+pub use sleepers::{PRESENT_COPIES, steady_copies};
 pub use tolerance::Spread;
 pub use topology::Topology;

@@ -122,7 +122,11 @@ impl Topology {
     ) -> Option<u32> {
         group_by_spread(self, chosen, policy.geographic_spread, groups);
         let mut alike = groups.chunk_by(|one, other| one.shared == other.shared);
-        let leaf = alike.find_map(|groups| chooser.choose(groups, size.get()))?;
+        let prefers_steady = self.steady_members > 0 && self.includes_sleeper(chosen);
+        let leaf = alike.find_map(|groups| {
+            let steady = prefers_steady.then(|| chooser.choose_steady(groups, size.get()));
+            steady.flatten().or_else(|| chooser.choose(groups, size.get()))
+        })?;
         chosen.insert(chosen.partition_point(|&other| other < leaf), leaf);
         Some(leaf)
     }

@@ -15,6 +15,11 @@ use crate::units::ByteSize;
 /// Full load, in permille. A fully loaded node is chosen half as often as an idle node with the same free space.
 const FULL_LOAD: u128 = 1_000;
 
+/// A node that is limited to fewer bytes per second is chosen less often in proportion, because its clients have to wait.
+const FULL_RATE: u64 = 1 << 20;
+/// Lower limits make no further difference, so that the space of such a node is still used.
+const LOWEST_RATE: u64 = FULL_RATE / 16;
+
 /// Nodes to choose from, built once and used for many plans.
 ///
 /// Build a new one when nodes register or change, and regularly: its free space is as old as the candidates.
@@ -30,6 +35,9 @@ pub struct Topology {
     /// Leaves that could hold copies if they had space, ascending, and the number of their domains.
     pub(super) members: Vec<u32>,
     pub(super) widest: Spread,
+    /// Number of members that never sleep.
+    pub(super) steady_members: usize,
+    pub(super) has_sleepers: bool,
 }
 
 /// A node of the topology. It may currently accept no chunks.
@@ -49,6 +57,7 @@ pub(super) struct Leaf {
     pub(super) is_named: [bool; LEVELS],
     /// Space for new chunks if the node were empty.
     pub(super) space_if_empty: u64,
+    pub(super) may_sleep: bool,
 }
 
 impl Topology {
@@ -69,6 +78,11 @@ impl Topology {
         let members = (0..)
             .zip(&candidates)
             .filter(|(_, node)| node.unfit.is_none() && !node.is_contested);
+        let steady_members = members
+            .clone()
+            .filter(|(_, node)| !node.terms.may_sleep())
+            .count();
+        let has_sleepers = candidates.iter().any(|node| node.terms.may_sleep());
         let members = members.map(|(leaf, _)| leaf).collect();
         let leaves: Vec<Leaf> = candidates
             .into_iter()
@@ -89,6 +103,7 @@ impl Topology {
                 is_named: std::array::from_fn(|level| candidate.domain.names(level)),
                 space_if_empty: Headroom::new(candidate.capacity, ByteSize::ZERO, candidate.capacity)
                     .until_full(Purpose::New),
+                may_sleep: candidate.terms.may_sleep(),
                 id: candidate.id,
                 domains,
             })
@@ -105,6 +120,8 @@ impl Topology {
             accepting_domains: [0; LEVELS],
             members,
             widest: Spread::NONE,
+            steady_members,
+            has_sleepers,
         };
         topology.widest = topology.spread_of_leaves(&topology.members);
         topology.accepting_domains = std::array::from_fn(|level| topology.count_accepting_domains(level));
@@ -198,7 +215,13 @@ fn weight(candidate: &Candidate) -> u128 {
         return 0;
     }
     let idle = 2 * FULL_LOAD - u128::from(candidate.load).min(FULL_LOAD);
-    u128::from(candidate.free.get()) * idle / (2 * FULL_LOAD)
+    let limits = [candidate.terms.upload_rate, candidate.terms.download_rate];
+    let rate = limits
+        .into_iter()
+        .flatten()
+        .fold(FULL_RATE, u64::min)
+        .max(LOWEST_RATE);
+    u128::from(candidate.free.get()) * idle / (2 * FULL_LOAD) * u128::from(rate) / u128::from(FULL_RATE)
 }
 
 fn prefix_sums(leaves: &[Leaf], counts: impl Fn(&Leaf) -> bool) -> Vec<u64> {

@@ -2,9 +2,8 @@
 
 use super::{NodeLookup, Reason, Standing};
 use crate::id::NodeId;
-use crate::row::{
-    ChunkCopy, ChunkRow, CopyState, DesiredState, NodeRow, NodeStatus, ObservedState, TaskReason,
-};
+use crate::placement::PRESENT_COPIES;
+use crate::row::{ChunkCopy, ChunkRow, CopyState, DesiredState, NodeRow, NodeStatus, TaskReason};
 use crate::units::{Millis, Timestamp};
 
 /// Nodes that must fail to fetch a chunk that was never confirmed, before its upload counts as abandoned.
@@ -21,6 +20,8 @@ pub struct RepairPolicy {
     pub delay_few: Millis,
     /// The same if at most one copy is stored on a reachable node.
     pub delay_last: Millis,
+    /// Longest time for which repair waits for a node that sleeps, pauses or has no traffic left.
+    pub max_away: Millis,
     /// End of the last mass failure. Delays begin no earlier, because the remaining nodes may still be booting.
     pub outage_ended_at: Timestamp,
 }
@@ -73,6 +74,11 @@ pub fn assess(
     }
 
     let delay = policy.delay_with(sources);
+    let max_away = if sources >= PRESENT_COPIES {
+        policy.max_away
+    } else {
+        Millis::new(0)
+    };
     let is_enough = health.proven.len() >= policy.wanted.max(1);
     let only_http = drains_verifiable_copy(chunk, nodes);
     let can_replace =
@@ -105,7 +111,10 @@ pub fn assess(
                     }),
                 )
             }
-            CopyState::Stored => (lost_at(node), waits_until(node, delay, policy.outage_ended_at)),
+            CopyState::Stored => (
+                lost_at(node),
+                waits_until(node, delay, max_away, policy.outage_ended_at),
+            ),
             _ => (None, None),
         };
         lost.extend(lost_at);
@@ -142,19 +151,36 @@ pub(crate) fn drains_verifiable_copy(chunk: &ChunkRow, nodes: &impl NodeLookup) 
 
 /// Returns the time since when a node cannot be read.
 fn away_since(node: &NodeRow) -> Option<Timestamp> {
-    let silent = match node.observed {
-        ObservedState::Inactive { since, .. } => Some(since),
-        ObservedState::Active => None,
-    };
-    Timestamp::earlier(silent, node.disk.reach.unreachable_since)
+    let disk = &node.disk;
+    let causes = [
+        node.silent_since(),
+        disk.terms.exhausted_since(),
+        disk.reach.unreachable_since,
+    ];
+    causes.into_iter().flatten().min()
+}
+
+/// Like [`away_since`], without the time that the node's owner may take. Each cause has its own excuse, and the first to run out counts.
+fn overdue_since(node: &NodeRow, max_away: Millis) -> Option<Timestamp> {
+    let disk = &node.disk;
+    let causes = [
+        node.asleep_until(max_away).max(node.silent_since()),
+        disk.terms.exhausted_since().map(|since| since.plus(max_away)),
+        disk.reach.unreachable_since,
+    ];
+    causes.into_iter().flatten().min()
 }
 
 /// End of the repair delay for a silent node; `None` if the node is active or repair does not wait for it.
-fn waits_until(node: &NodeRow, delay: Millis, not_before: Timestamp) -> Option<Timestamp> {
+fn waits_until(node: &NodeRow, delay: Millis, max_away: Millis, not_before: Timestamp) -> Option<Timestamp> {
     let since = away_since(node)?.max(not_before);
+    let usual = || {
+        let overdue = overdue_since(node, max_away).filter(|_| !node.is_written_off())?;
+        Some(overdue.max(not_before).plus(delay))
+    };
     match node.desired {
-        DesiredState::InService if node.is_written_off() => None,
-        DesiredState::InService => Some(since.plus(delay)),
+        DesiredState::InService => usual(),
+        DesiredState::Maintenance { .. } if node.is_paused() => usual(),
         DesiredState::Maintenance { until } if node.is_written_off() => Some(until),
         DesiredState::Maintenance { until } if node.is_unreachable() => Some(until.max(since.plus(delay))),
         // `ExpireNodes` restarts the silence at the end of the maintenance.

@@ -299,7 +299,15 @@ impl<'n> AuditRound<'n> {
     pub fn review(&self) -> ReviewDisks {
         let now = self.context.now;
         let sharers = address_sharers(self.nodes.nodes());
-        let mut review = ReviewDisks::default();
+        let has_new_terms = |node: &NodeLiveness<'_>| {
+            let terms = node.row.disk.terms;
+            terms != terms.declared(&node.row.capabilities, &self.context)
+        };
+        let declared = self.nodes.nodes().filter(has_new_terms).take(PAGE);
+        let mut review = ReviewDisks {
+            declared: declared.map(|node| node.id.clone()).collect(),
+            ..ReviewDisks::default()
+        };
         for NodeLiveness { id, row, .. } in self.nodes.nodes().filter(|node| node.row.serves_reads()) {
             let disk = &row.disk;
             let shares = sharers.contains(id);

@@ -196,7 +196,10 @@ impl Backlog {
         let topology = &nodes.topology;
         let has_more_room =
             self.settings.geographic_spread && topology.spreads_wider_than(&before.topology, copies);
-        if has_more_room || topology.best_spread(copies) != before.topology.best_spread(copies) {
+        if has_more_room
+            || topology.has_more_steady_nodes_than(&before.topology)
+            || topology.best_spread(copies) != before.topology.best_spread(copies)
+        {
             self.request_pass(PassReason::Spread);
         }
     }

@@ -162,6 +162,7 @@ fn silent_nodes(
         .iter()
         .enumerate()
         .filter_map(|(index, node)| match node.outage(policy) {
+            Some((since, false)) if since > now && node.row.disk.terms.may_sleep() => None,
             Some((since, false)) => Some((since, index)),
             Some((_, true)) | None => None,
         });
@@ -170,7 +171,9 @@ fn silent_nodes(
     if last_inactive.is_some_and(|last_inactive| now.since(last_inactive) <= policy.window) {
         let nodes = expected.iter().enumerate();
         let late = nodes.filter(|(_, node)| {
-            node.is_late(now, policy.late_after) && node.row.status() != NodeStatus::Maintenance
+            node.is_late(now, policy.late_after)
+                && node.row.status() != NodeStatus::Maintenance
+                && !node.row.disk.terms.may_sleep()
         });
         silent.extend(late.map(|(index, _)| (now, index)));
     }
@@ -195,6 +198,8 @@ pub struct BrakePolicy {
     pub window: Millis,
     /// A node without a heartbeat for this long is late. It counts as silent if other nodes became inactive just now.
     pub late_after: Millis,
+    /// Longest sleep that counts as no failure.
+    pub max_away: Millis,
 }
 
 #[cfg(test)]
@@ -210,6 +215,7 @@ mod tests {
         ratio_permille: 300,
         window: Millis::from_seconds(60),
         late_after: Millis::from_seconds(45),
+        max_away: Millis::from_seconds(86_400),
     };
 
     fn at(seconds: u64) -> Timestamp {

@@ -65,7 +65,7 @@ impl From<TaskReason> for TaskClass {
             TaskReason::LastCopy => Self::LastCopy,
             TaskReason::FewCopies => Self::FewCopies,
             TaskReason::UnderTarget | TaskReason::Unconfirmed => Self::UnderTarget,
-            TaskReason::Misplaced => Self::Misplaced,
+            TaskReason::Misplaced | TaskReason::Extra => Self::Misplaced,
             TaskReason::Draining => Self::Drain,
             TaskReason::Surplus | TaskReason::Audit => Self::Trim,
             TaskReason::Rebalance => Self::Rebalance,

@@ -279,6 +279,7 @@ mod tests {
             is_foreign: false,
             is_contested: false,
             has_disk_fault: false,
+            terms: crate::row::Terms::default(),
             kind: crate::row::NodeKind::Basic,
         }
     }

@@ -54,7 +54,8 @@ impl NodeLiveness<'_> {
     }
 
     /// Returns the time since when the copies on the node are unavailable, because it is silent or has lost its disk, and
-    /// whether that was announced, written off or repaired; `None` if they are available.
+    /// whether that was announced, written off or repaired; `None` if they are available. The outage of a sleeping
+    /// node begins when it is overdue.
     pub(super) fn outage(&self, policy: &BrakePolicy) -> Option<(Timestamp, bool)> {
         let is_announced = matches!(self.row.desired, DesiredState::Maintenance { .. });
         let is_excused = is_announced || self.is_replaced();
@@ -63,7 +64,8 @@ impl NodeLiveness<'_> {
                 Some((since, written_off || is_excused))
             }
             ObservedState::Inactive { since, written_off } => {
-                Some((self.silent_since(since, policy), written_off || is_excused))
+                let overdue = self.row.asleep_until(policy.max_away).unwrap_or(since);
+                Some((self.silent_since(overdue, policy), written_off || is_excused))
             }
             ObservedState::Active => {
                 let disk = &self.row.disk;

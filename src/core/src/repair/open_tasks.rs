@@ -23,6 +23,8 @@ const MAX_ATTEMPTS: u32 = 5;
 /// The same for a node that keeps finishing other overdue tasks: more than five hours.
 const MAX_SLOW_ATTEMPTS: u32 = 30;
 
+/// A copy may take this many times as long as the limits of its nodes allow, because it shares them with clients.
+const LINE_SHARERS: u32 = 4;
 /// A node begins a deletion within this time after it was told, or not at all.
 const DELETION_TIME: Millis = Millis::from_seconds(20);
 
@@ -79,6 +81,7 @@ impl OpenTasks {
         self.workload.add(&node, &chunk, domain, task, is_running);
         let action = match task_action(task, nodes.node(&node), now) {
             TaskAction::Renew if is_hopeless_copy(task, &node, nodes) => TaskAction::Abandon,
+            TaskAction::Abandon if is_throttled_copy(task, &node, nodes, now) => TaskAction::Renew,
             TaskAction::Abandon if is_running && slow_nodes.gets_more_time(&node, task) => TaskAction::Renew,
             action => action,
         };
@@ -138,6 +141,25 @@ fn is_hopeless_copy(task: &TaskRow, node: &NodeId, nodes: &NodeMap) -> bool {
     let cannot_read_from = |source: &NodeId| nodes.failed_readers(source).contains(node);
     task.kind == TaskKind::Replicate
         && (nodes.is_full(node, task.size) || task.source.as_ref().is_some_and(cannot_read_from))
+}
+
+/// Returns true if the rate limits of its nodes explain why a copy has not arrived yet.
+fn is_throttled_copy(task: &TaskRow, node: &NodeId, nodes: &NodeMap, now: Timestamp) -> bool {
+    let source = task.source.as_ref().and_then(|source| nodes.node(source));
+    let source = source.filter(|source| source.serves_reads());
+    // Urgent copies go to a faster target instead, but that does not help against a slow source.
+    let target = nodes
+        .node(node)
+        .filter(|_| TaskClass::from(task.reason) > TaskClass::FewCopies);
+    let sending = source.map(|source| source.disk.terms.time_to_send(task.size));
+    let receiving = target.map(|target| target.disk.terms.time_to_receive(task.size));
+    task.kind == TaskKind::Replicate
+        && task.attempt < MAX_SLOW_ATTEMPTS
+        && nodes.is_active(node)
+        && !is_hopeless_copy(task, node, nodes)
+        && sending
+            .max(receiving)
+            .is_some_and(|time| now.since(task.created_at) < time.times(LINE_SHARERS))
 }
 
 /// Returns the action for a task. An unknown node has only just registered, so its tasks are kept.

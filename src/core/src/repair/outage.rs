@@ -77,6 +77,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
         let is_verifiable = node.kind().can_be_verified();
         let doubts = [
             (self.nodes.is_late(id), "on a node with overdue heartbeats"),
+            (node.disk.terms.may_sleep(), "on a node that may go to sleep"),
             (
                 self.endpoints.contains(&node.endpoint()) && !node.proves_its_id(),
                 "at the same address",

@@ -230,6 +230,9 @@ impl<N: NodeLookup> Planner<'_, N> {
                 over_http: self.is_served_over_http(row) || drains_verifiable_copy(row, self.round.nodes),
             });
         }
+        if let Some(chunk) = self.plan_extra_copies(id, row, &health) {
+            return Some(chunk);
+        }
         let is_exact = health.available.len() == row.wanted(self.round.policy.wanted)
             && health.counted.len() == health.available.len();
         if is_exact && health.draining.is_empty() {
@@ -237,6 +240,34 @@ impl<N: NodeLookup> Planner<'_, N> {
         } else {
             None
         }
+    }
+
+    /// Returns a chunk with enough copies if too few of them would be present while its nodes sleep.
+    fn plan_extra_copies<'a>(
+        &mut self,
+        id: &'a ChunkId,
+        row: &'a ChunkRow,
+        health: &ChunkHealth,
+    ) -> Option<ChunkToCopy<'a>> {
+        let wanted = row.wanted(self.round.policy.wanted);
+        let missing = self.round.topology.missing_extra_copies(&health.counted, wanted);
+        let is_arriving = || row.replicas.iter().any(|replica| replica.state.is_expected());
+        if missing == 0 || health.available.is_empty() || is_arriving() {
+            return None;
+        }
+        let bytes = ByteSize::new(row.size.get().saturating_mul(missing as u64));
+        self.finding
+            .summary
+            .set_pending(TaskClass::Misplaced, bytes, None);
+        Some(ChunkToCopy {
+            id,
+            row,
+            reason: TaskReason::Extra,
+            kept: health.counted.clone(),
+            missing,
+            replaces: None,
+            over_http: self.is_served_over_http(row),
+        })
     }
 
     /// Returns true if all nodes with the chunk exchange chunks over HTTP. Others cannot fetch it then.
@@ -388,7 +419,9 @@ impl<N: NodeLookup> Planner<'_, N> {
         let mut expected = row.replicas.iter().filter(|replica| replica.state.is_expected());
         let under_way = expected.find_map(|replica| self.workload.copy_reason(&replica.node, id));
         let Some(since) = health.lacking_since else {
-            if let Some(reason @ (TaskReason::Misplaced | TaskReason::Rebalance)) = under_way {
+            if let Some(reason @ (TaskReason::Misplaced | TaskReason::Extra | TaskReason::Rebalance)) =
+                under_way
+            {
                 summary.set_pending(reason.into(), row.size, None);
             }
             return;

@@ -59,6 +59,8 @@ impl Sieve {
             }
         }
         leaves.sort_unstable();
-        leaves.len() == wanted && self.topology.is_well_spread(&leaves)
+        leaves.len() == wanted
+            && self.topology.is_well_spread(&leaves)
+            && self.topology.missing_extra_copies_on(&leaves, wanted) == 0
     }
 }

@@ -49,6 +49,7 @@ reasons! {
     NewNode, "on a node that has just registered";
     Maintenance, "on a node in maintenance";
     Inactive, "on an inactive node";
+    Exhausted, "on a node that has used up its monthly traffic";
     Unreachable, "on an unreachable node";
     Contested, "on a node that others cannot read from, although clients may";
     DiskLost, "on a disk that is lost or not mounted";
@@ -59,6 +60,7 @@ reasons! {
     FaultyDisk, "on a node with a faulty disk";
     SharedId, "on a node whose id several processes use";
     Restarted, "unproven since a restart or restore";
+    Reserve, "on a node that is short of monthly traffic";
     Assigned, "not confirmed yet";
     Fetching, "being fetched by its node";
     Unwelcome, "assigned to a node that takes no copies now";
@@ -167,6 +169,7 @@ impl Standing {
         let (disk, away) = (&node.disk, away_if(true, node));
         let (access, reason) = match node.status() {
             NodeStatus::Inactive => (away, Reason::Inactive),
+            _ if node.is_exhausted() => (away, Reason::Exhausted),
             NodeStatus::Maintenance if !node.serves_reads() => (away, Reason::Maintenance),
             _ if disk.may_have_lost_copy(created_at) => (away, Reason::DiskLost),
             _ if disk.reach.is_in_dispute() => (Access::Unknown, Reason::Contested),
@@ -180,6 +183,7 @@ impl Standing {
             _ if node.disk_fault().is_some() => (Access::Readable, Reason::FaultyDisk),
             _ if disk.shared_at.is_some() => (Access::Readable, Reason::SharedId),
             _ if !disk.proves_copy(created_at) => (Access::Readable, Reason::Restarted),
+            _ if disk.terms.is_in_reserve() => (Access::Readable, Reason::Reserve),
             NodeStatus::Active => (Access::Readable, Reason::Sound),
         };
         // Some nodes never send an inventory. Repair has to go by the restored state for them.

@@ -162,6 +162,7 @@ proptest! {
             ratio_permille,
             window: Millis::from_seconds(window),
             late_after: Millis::from_seconds(45),
+            max_away: Millis::from_seconds(86_400),
         };
         let rows: Vec<_> = (0..).zip(rows).map(|(id, node)| (NodeId::from(format!("n{id:02}")), node)).collect();
         let nodes: Vec<NodeLiveness<'_>> = rows

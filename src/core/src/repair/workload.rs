@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::TaskClass;
 use crate::id::{ChunkId, NodeId};
-use crate::row::{TaskKind, TaskReason, TaskRow};
+use crate::row::{TaskKind, TaskReason, TaskRow, Terms};
+use crate::units::{ByteSize, Millis};
 
 /// Limits on the tasks in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,6 +90,9 @@ pub struct Workload {
     /// of a slow disk, and a few stuck nodes would block all others.
     recent: Load,
     copies: BTreeMap<(NodeId, ChunkId), TaskReason>,
+    /// Bytes that running nodes have to fetch, by target and by source.
+    incoming: BTreeMap<NodeId, ByteSize>,
+    outgoing: BTreeMap<NodeId, ByteSize>,
     /// Chunks whose copies are being verified.
     verifying: BTreeSet<ChunkId>,
     is_repairing: bool,
@@ -96,6 +100,9 @@ pub struct Workload {
 }
 
 impl Workload {
+    /// A node with a limited rate gets no further copies while those that it has take this long.
+    pub const LINE_TIME: Millis = Millis::from_seconds(30);
+
     /// Starts without tasks.
     pub fn new(limits: TaskLimits) -> Self {
         Self {
@@ -118,6 +125,9 @@ impl Workload {
     ) {
         if task.kind == TaskKind::Replicate {
             self.record_copy(node, chunk, task.reason);
+            if is_reachable {
+                self.queue_transfer(node, task.source.as_ref(), task.size);
+            }
         }
         if task.kind == TaskKind::Verify && task.source.is_some() {
             self.verifying.insert(chunk.clone());
@@ -185,6 +195,37 @@ impl Workload {
     /// Records that a node has a task to fetch a copy.
     pub fn record_copy(&mut self, node: &NodeId, chunk: &ChunkId, reason: TaskReason) {
         self.copies.insert((node.clone(), chunk.clone()), reason);
+    }
+
+    /// Counts the bytes of a copy.
+    pub fn queue_transfer(&mut self, target: &NodeId, source: Option<&NodeId>, size: ByteSize) {
+        for (queued, node) in [(&mut self.incoming, Some(target)), (&mut self.outgoing, source)] {
+            if let Some(node) = node {
+                let bytes = queued.entry(node.clone()).or_default();
+                *bytes = bytes.plus(size);
+            }
+        }
+    }
+
+    /// Returns true if the download limit of a node leaves time for another copy.
+    pub fn can_receive(&self, node: &NodeId, terms: &Terms, reason: TaskReason) -> bool {
+        let queued = self.incoming.get(node).copied().unwrap_or_default();
+        terms.time_to_receive(queued) < Self::line_time(reason)
+    }
+
+    /// Returns true if the upload limit of a node leaves time for another copy.
+    pub fn can_send(&self, node: &NodeId, terms: &Terms, reason: TaskReason) -> bool {
+        let queued = self.outgoing.get(node).copied().unwrap_or_default();
+        terms.time_to_send(queued) < Self::line_time(reason)
+    }
+
+    /// As with slots, urgent copies have a share that others cannot use.
+    fn line_time(reason: TaskReason) -> Millis {
+        if TaskClass::from(reason) <= TaskClass::FewCopies {
+            Self::LINE_TIME.times(2)
+        } else {
+            Self::LINE_TIME
+        }
     }
 
     /// Reason of a node's task to fetch a copy, if it has one.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{HeartbeatRow, Reach};
+use super::{HeartbeatRow, Reach, Terms};
 use crate::Context;
 use crate::units::{Millis, Timestamp};
 
@@ -64,6 +64,9 @@ pub struct DiskState {
     /// The node was still running after its decommission, and no operator has changed its state since.
     #[serde(default, rename = "was_decommissioned@15")]
     pub was_decommissioned: bool,
+    /// The owner's conditions for the use of the copies.
+    #[serde(default, rename = "terms@16")]
+    pub terms: Terms,
 }
 
 /// Evidence for the copies that a node confirmed before its last start.

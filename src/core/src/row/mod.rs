@@ -25,6 +25,7 @@ mod release;
 mod request;
 pub mod route;
 mod task;
+mod terms;
 mod token;
 mod usage;
 
@@ -50,6 +51,7 @@ pub use reach::{Cause, Complaint, Reach, Sighting};
 pub use release::ReleaseRow;
 pub use request::{Fingerprint, RequestRow};
 pub use task::{TaskKind, TaskReason, TaskRow};
+pub use terms::{Terms, Traffic};
 pub use token::{TokenKind, TokenRow};
 pub use usage::{Usage, users};
 

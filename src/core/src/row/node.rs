@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::capability::{DISK_FAULT, INCARNATION};
-use super::{AfterDrain, ChunkRow, Contact, CopyState, DiskFault, DiskState, Drain, NodeKind};
+use super::{AfterDrain, ChunkRow, Contact, CopyState, DiskFault, DiskState, Drain, NodeKind, Traffic};
 use crate::Context;
 use crate::status::NodeStatus;
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -84,10 +84,15 @@ impl NodeRow {
         }
     }
 
-    /// Returns true if clients may read chunks from the node: it sends heartbeats and is registered. A draining node
-    /// still serves reads, since it may have the only copy of a chunk.
+    /// Returns true if clients may read chunks from the node: it sends heartbeats, is registered, and has traffic left.
+    /// A draining node still serves reads, since it may have the only copy of a chunk.
     pub const fn serves_reads(&self) -> bool {
-        matches!(self.observed, ObservedState::Active) && !self.is_removed()
+        matches!(self.observed, ObservedState::Active) && !self.is_removed() && !self.is_exhausted()
+    }
+
+    /// Returns true if the node has used up its monthly traffic, and refuses all reads.
+    pub const fn is_exhausted(&self) -> bool {
+        self.disk.terms.exhausted_since().is_some()
     }
 
     /// Returns true if the node is inactive, and an operator does not expect it back.
@@ -103,16 +108,18 @@ impl NodeRow {
 
     /// Returns true if new copies may be placed on the node.
     pub const fn accepts_copies(&self) -> bool {
-        matches!(self.status(), NodeStatus::Active)
+        matches!(self.status(), NodeStatus::Active) && matches!(self.disk.terms.traffic, Traffic::Plenty)
     }
 
     /// Returns true if stored copies on the node count towards the target: it is in service and sends heartbeats, or it
-    /// is in maintenance and expected back.
+    /// is in maintenance and expected back. Only an operator can make copies count that cannot be read.
     pub const fn keeps_copies(&self) -> bool {
-        matches!(
-            (&self.desired, self.observed),
-            (DesiredState::InService, ObservedState::Active) | (DesiredState::Maintenance { .. }, _)
-        ) && !self.is_unreachable()
+        let is_expected = match self.desired {
+            DesiredState::Maintenance { .. } if !self.is_paused() => true,
+            DesiredState::InService | DesiredState::Maintenance { .. } => self.serves_reads(),
+            DesiredState::Draining(_) | DesiredState::Removed { .. } => false,
+        };
+        is_expected && !self.is_unreachable()
     }
 
     /// Returns the current drain, if the node is draining.
@@ -165,10 +172,9 @@ impl NodeRow {
     /// service and active, and the copy is certainly on its disk. `registered_at` is the time at which the chunk was
     /// registered.
     pub fn proves_copy(&self, registered_at: Timestamp) -> bool {
-        matches!(
-            (&self.desired, self.observed),
-            (DesiredState::InService, ObservedState::Active)
-        ) && self.disk.proves_copy(registered_at)
+        self.desired == DesiredState::InService
+            && self.serves_reads()
+            && self.disk.proves_copy(registered_at)
             && !self.is_unreachable()
     }
 

@@ -125,6 +125,9 @@ pub enum TaskReason {
     /// A sample shows whether nodes have the copies that they confirmed.
     #[serde(rename = "Audit@7")]
     Audit,
+    /// Too few copies would be present while nodes sleep.
+    #[serde(rename = "Extra@16")]
+    Extra,
 }
 
 impl TaskReason {
@@ -141,6 +144,7 @@ impl TaskReason {
             Self::Misplaced => "copies share a failure domain though another is free",
             Self::Surplus => "more copies than wanted",
             Self::Rebalance => "a node with a copy is much fuller than others",
+            Self::Extra => "too few copies are on nodes that never sleep",
             Self::Audit => "a sample of the copies is checked",
         }
     }

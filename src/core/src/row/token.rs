@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Announcement, Fingerprint};
 use crate::id::NodeId;
-use crate::units::Timestamp;
+use crate::units::{Millis, Timestamp};
 
 /// A token. Only its digest is stored, so the data does not reveal it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,12 +50,18 @@ pub enum TokenKind {
         uses: u32,
         /// Zone that they must have.
         zone: Option<String>,
+        /// Time for which they may be away, unless they declare another.
+        #[serde(default, rename = "away_for@16")]
+        away_for: Option<Millis>,
     },
     /// The token of a node that has joined with an invitation.
     #[serde(rename = "JoinedNode@15")]
     JoinedNode {
         /// Zone that it must have.
         zone: Option<String>,
+        /// Time for which it may be away, unless it declares another.
+        #[serde(default, rename = "away_for@16")]
+        away_for: Option<Millis>,
     },
     /// A replica's report that a certificate expires soon. `name` has the text.
     #[serde(rename = "ExpiringCertificate@15")]

@@ -286,6 +286,10 @@ golden!(node_state_changes, "node_state_change", NodeStateChange {
     NodeStateChange::Drain { .. } => NodeStateChange::Drain { then: AfterDrain::Remove },
     NodeStateChange::Maintain { .. } => NodeStateChange::Maintain { span: Millis::new(1_800_000) },
     NodeStateChange::CancelDrain => NodeStateChange::CancelDrain,
+    NodeStateChange::Pause { .. } => NodeStateChange::Pause { span: Millis::new(1), limit: Millis::new(2) },
+    NodeStateChange::Leave => NodeStateChange::Leave,
+    NodeStateChange::Resume => NodeStateChange::Resume,
+    NodeStateChange::CancelLeave => NodeStateChange::CancelLeave,
 });
 
 golden!(location_changes, "location_change", LocationChange {
@@ -400,6 +404,7 @@ golden!(rejections, "rejection", Rejection {
     Rejection::CannotCompose { .. } => Rejection::CannotCompose { file: file_id(), reason: "r".into() },
     Rejection::NotEncrypted { .. } => Rejection::NotEncrypted { prefix: "p".into() },
     Rejection::CannotJoin { .. } => Rejection::CannotJoin { node: node("n"), reason: "r".into() },
+    Rejection::NeedsOperator { .. } => Rejection::NeedsOperator { node: node("n"), reason: "r".into() },
 });
 
 #[test]

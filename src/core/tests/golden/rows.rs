@@ -119,6 +119,7 @@ golden!(task_reasons, "task_reason", TaskReason {
     TaskReason::Surplus => TaskReason::Surplus,
     TaskReason::Rebalance => TaskReason::Rebalance,
     TaskReason::Audit => TaskReason::Audit,
+    TaskReason::Extra => TaskReason::Extra,
 });
 
 golden!(totals, "totals", Totals {
@@ -174,6 +175,20 @@ golden!(complaints, "complaint", DiskState {
         reach: Reach { reader: Some(1), is_contested: true, fails_self_test: true, ..Reach::default() }.accused(2, Cause::Timeout, None, time(3)),
         replaced_at: Some(time(4)),
         was_decommissioned: true,
+        ..DiskState::default()
+    },
+});
+
+golden!(terms, "terms", DiskState {
+    DiskState { .. } => DiskState {
+        terms: zephyrfs_core::row::Terms {
+            away_for: Some(zephyrfs_core::units::Millis::new(1)),
+            upload_rate: Some(2),
+            download_rate: Some(3),
+            traffic: zephyrfs_core::row::Traffic::Exhausted { since: time(4) },
+            is_own_request: true,
+            long_absences: 5,
+        },
         ..DiskState::default()
     },
 });

@@ -61,6 +61,7 @@ impl TextEnum for TaskReason {
         (Self::Surplus, "surplus"),
         (Self::Rebalance, "rebalance"),
         (Self::Audit, "audit"),
+        (Self::Extra, "extra"),
     ];
 }
 

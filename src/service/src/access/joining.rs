@@ -8,8 +8,9 @@ use zephyrfs_core::command::TokenChange;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::TokenKind;
-use zephyrfs_core::row::capability::{REGION, ZONE};
+use zephyrfs_core::row::capability::{AWAY_FOR, REGION, ZONE};
 use zephyrfs_core::row::route::is_encrypted;
+use zephyrfs_core::units::Millis;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
 use zephyrfs_tls::joined::{JOINED_CAPABILITY, NodeAuthority, token_id_of};
@@ -126,6 +127,7 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
             uses,
             zone,
             node_id,
+            away_for,
         } = request;
         let refuse = |reason: &str| ServiceError::ClusterRefused {
             reason: reason.to_owned(),
@@ -143,6 +145,7 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
         }
         let zone = Some(plain_text("zone", zone, self.base.limits.max_capability_length)?)
             .filter(|zone| !zone.is_empty());
+        let away_for = self.validate_away_for(&away_for)?;
         let role = Role::Invitation.as_str().to_owned();
         let new = NewToken {
             name: role.clone(),
@@ -157,6 +160,7 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
                 TokenKind::Invitation {
                     uses: uses.max(1),
                     zone,
+                    away_for,
                 },
                 context,
             )
@@ -174,6 +178,21 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
                 grpc_port: joining.port.into(),
             },
         })
+    }
+
+    fn validate_away_for(&self, text: &str) -> Result<Option<Millis>, ServiceError> {
+        let limit = self.base.settings().max_away;
+        match duration::parse(text) {
+            _ if text.is_empty() => Ok(None),
+            Some(span) if (Duration::from_secs(1)..=limit).contains(&span) => Ok(Some(span.into())),
+            _ => {
+                let limit = humantime::format_duration(limit);
+                invalid(
+                    "away_for",
+                    format!("must be a duration from 1s to {limit}, which is `coordinator.max_away`"),
+                )
+            }
+        }
     }
 
     /// Redeems the caller's invitation.
@@ -265,13 +284,19 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
             );
         }
         capabilities.insert(JOINED_CAPABILITY.to_owned(), "1".to_owned());
-        if let Some(TokenKind::JoinedNode { zone: Some(zone) }) = self
+        let row = self
             .view_of_token(token.to_owned(), None)
             .await?
             .tokens
-            .remove(token)
-            .map(|row| row.kind)
-        {
+            .remove(token);
+        let Some(TokenKind::JoinedNode { zone, away_for }) = row.map(|row| row.kind) else {
+            return Ok(());
+        };
+        if let Some(span) = away_for {
+            let seconds = (span.get() / 1_000).to_string();
+            capabilities.entry(AWAY_FOR.to_owned()).or_insert(seconds);
+        }
+        if let Some(zone) = zone {
             // In a region of its own, it would count as another zone.
             capabilities.remove(REGION);
             capabilities.insert(ZONE.to_owned(), zone);

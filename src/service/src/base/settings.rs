@@ -36,6 +36,8 @@ section! {
         repair_delay_few: Duration = default("3m", duration(ms(0), MONTH)),
         /// repair delay if one copy is left
         repair_delay_last: Duration = default("1m", duration(ms(0), MONTH)),
+        /// longest time for which repair waits for a node that sleeps, has announced a pause, or has used up its monthly traffic
+        max_away: Duration = default("7d", duration(ms(0), MONTH)),
         /// time that an unreferenced chunk is kept before nodes delete it, and that a deleted file can be restored unless a policy overrides it
         gc_grace: Duration = default("1h", duration(ms(0), MONTH)),
         /// time after which an upload expires if its client does not renew it
@@ -121,6 +123,7 @@ impl Settings {
             ratio_permille: (self.brake_ratio * 1_000.0).round() as u64,
             window: self.node_inactive_after.min(Duration::from_secs(60)).into(),
             late_after: self.late_after().into(),
+            max_away: self.max_away.into(),
         }
     }
 
@@ -141,6 +144,7 @@ impl Settings {
             delay: self.repair_delay.into(),
             delay_few: self.repair_delay_few.into(),
             delay_last: self.repair_delay_last.into(),
+            max_away: self.max_away.into(),
             outage_ended_at,
         }
     }

@@ -70,6 +70,12 @@ impl Drains {
         named: u32,
         context: RequestContext,
     ) -> Result<At<DrainStatus>, ServiceError> {
+        context.scope.check(&node_id)?;
+        if named > 0 && context.scope.node().is_some() {
+            context
+                .scope
+                .forbid("a joined node may not list the remaining chunks".to_owned())?;
+        }
         let node: NodeId = validate::id(&self.base.limits, "node_id", node_id)?;
         if named > MAX_NAMED_CHUNKS {
             let problem = format!("must be at most {MAX_NAMED_CHUNKS}, got {named}");

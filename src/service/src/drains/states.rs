@@ -87,8 +87,9 @@ impl Drains {
         request: NodeStateRequest,
         context: RequestContext,
     ) -> Result<At<NodeStateSet>, ServiceError> {
+        context.scope.check(&node_id)?;
         let node: NodeId = validate::id(&self.base.limits, "node_id", node_id)?;
-        let change = validate::node_state(&request)?;
+        let change = self.permitted_change(&request, &context)?;
         let operation = Fingerprinter::of("set_node_state").text(node.as_str());
         let fingerprint = match change {
             NodeStateChange::Activate => operation.text("activate"),
@@ -100,13 +101,18 @@ impl Drains {
             } => operation.text("decommission"),
             NodeStateChange::CancelDrain => operation.text("cancel drain"),
             NodeStateChange::Maintain { span } => operation.text("maintain").number(span.get()),
+            NodeStateChange::Pause { span, .. } => operation.text("pause").number(span.get()),
+            NodeStateChange::Leave => operation.text("leave"),
+            NodeStateChange::Resume => operation.text("resume"),
+            NodeStateChange::CancelLeave => operation.text("cancel leave"),
         }
         .finish();
         let idempotency = self.base.idempotency(&context, || fingerprint)?;
         let factor = self.base.settings().replication_factor as usize;
-        let wanted = match change {
-            NodeStateChange::Drain { .. } => self.copies_to_drain(&node, context.deadline).await?,
-            _ => None,
+        let wanted = if change.drains() {
+            self.copies_to_drain(&node, context.deadline).await?
+        } else {
+            None
         };
         // A drain can be cancelled, and existing scripts drain nodes of small networks, so one other node is enough. A
         // decommission removes the node, so the others must be able to hold the desired copies. A policy that asks for more
@@ -123,7 +129,7 @@ impl Drains {
                 .await?;
         }
         let (mut warnings, mut missing) = (Vec::new(), Usage::default());
-        if matches!(change, NodeStateChange::Drain { .. }) {
+        if change.drains() {
             let node_map = self
                 .placement
                 .fresh_node_map(Freshness::default(), context.deadline)
@@ -135,7 +141,7 @@ impl Drains {
                 (missing, _) = self.copies_on_missing_disks(&node, row, context.deadline).await?;
             }
         }
-        let is_maintenance = matches!(change, NodeStateChange::Maintain { .. });
+        let is_maintenance = matches!(request, NodeStateRequest::Maintain { .. });
         let ends_drain = is_maintenance && {
             let view = self
                 .base
@@ -183,6 +189,30 @@ impl Drains {
             warning,
         };
         Ok(At { index, value })
+    }
+
+    /// Returns the change for a request. That of a storage node is one that cannot override an operator.
+    fn permitted_change(
+        &self,
+        request: &NodeStateRequest,
+        context: &RequestContext,
+    ) -> Result<NodeStateChange, ServiceError> {
+        let change = validate::node_state(request)?;
+        if context.scope.node().is_none() {
+            return Ok(change);
+        }
+        if matches!(
+            request,
+            NodeStateRequest::Drain { .. } | NodeStateRequest::Decommission { force: true }
+        ) {
+            context
+                .scope
+                .forbid("only an operator may force a drain".to_owned())?;
+        }
+        if !context.scope.is_enforced() {
+            return Ok(change);
+        }
+        validate::own_request(change, self.base.settings().max_away)
     }
 }
 

@@ -36,6 +36,30 @@ pub(crate) fn node_state(request: &NodeStateRequest) -> Result<NodeStateChange, 
     })
 }
 
+/// Converts a change that a node asks for itself. `limit` is the operator's for a pause.
+pub(super) fn own_request(change: NodeStateChange, limit: Duration) -> Result<NodeStateChange, ServiceError> {
+    Ok(match change {
+        NodeStateChange::Activate => NodeStateChange::Resume,
+        NodeStateChange::CancelDrain => NodeStateChange::CancelLeave,
+        NodeStateChange::Drain { .. } => NodeStateChange::Leave,
+        NodeStateChange::Maintain { span } if span > Millis::from(limit) => {
+            let limit = humantime::format_duration(limit);
+            return invalid(
+                "for",
+                format!("must be at most {limit}, the operator's `coordinator.max_away`"),
+            );
+        }
+        NodeStateChange::Maintain { span } => NodeStateChange::Pause {
+            span,
+            limit: limit.into(),
+        },
+        own @ (NodeStateChange::Pause { .. }
+        | NodeStateChange::Leave
+        | NodeStateChange::Resume
+        | NodeStateChange::CancelLeave) => own,
+    })
+}
+
 fn maintenance(text: &str) -> Result<Millis, ServiceError> {
     let span = Some(text)
         .filter(|text| text.len() <= MAX_DURATION_LENGTH)

@@ -61,6 +61,7 @@ fn count_states(nodes: &[NodeDetails], capability: &str) -> BTreeMap<&'static st
             NodeStatus::Active if node.node.disk_fault().is_some() => "active with a faulty disk",
             NodeStatus::Active if node.node.is_unreachable() => "active but unreachable",
             NodeStatus::Active if node.node.disk.shared_at.is_some() => "active on two machines",
+            NodeStatus::Active if !node.node.accepts_copies() => "short of monthly traffic",
             NodeStatus::Active => FULL,
             status => status.as_str(),
         };

@@ -233,6 +233,7 @@ mod tests {
                 ratio_permille: 300,
                 window: Millis::from_seconds(60),
                 late_after: Millis::from_seconds(45),
+                max_away: Millis::from_seconds(86_400),
             },
             can_verify: true,
         };

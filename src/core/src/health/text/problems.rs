@@ -135,6 +135,10 @@ impl ProblemKind {
             Self::NoSurvivingBackup => "No backup would survive the loss of all replicas",
             Self::NoUpgradeBackup => "The backup before the upgrade of the data version failed",
             Self::TooFewNodes => "New files get too few copies",
+            Self::NodesAsleep => "Storage nodes are asleep or paused, as announced",
+            Self::NodesOutOfTraffic => "Storage nodes have used up their monthly traffic, and refuse reads",
+            Self::NodesInReserve => "Storage nodes keep the rest of their monthly traffic for last copies",
+            Self::NodesKeepReturning => "Storage nodes keep returning from long absences",
             Self::FilesDegraded => "Chunks of files have too few copies",
             Self::FilesUnconfirmed => "Chunks of files have no confirmed copy",
             Self::NodesInDoubt => {
@@ -249,6 +253,21 @@ impl ProblemKind {
                  create`. This notice ends after a week."
             }
             Self::TooFewNodes => "Repair adds the others when enough nodes are in service.",
+            Self::NodesAsleep => {
+                "Their copies do not count now. Repair waits for them where two others are present; \
+                 `coordinator why node ID` says how long."
+            }
+            Self::NodesOutOfTraffic => {
+                "Their copies do not count until the next month begins, or their owners raise the limit. Where two \
+                 others are present, repair waits for `coordinator.max_away`."
+            }
+            Self::NodesInReserve => {
+                "They get no chunks until the next month begins, or their owners raise the limit."
+            }
+            Self::NodesKeepReturning => {
+                "Repair may copy their chunks each time. If they sleep, ask their owners to start `store` with \
+                 --away-for, such as --away-for 3d."
+            }
             Self::FilesDegraded => {
                 "The files can be read. Repair may wait for `coordinator.repair_delay`; `coordinator \
                  repair status` shows the progress."

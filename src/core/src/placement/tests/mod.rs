@@ -25,6 +25,7 @@ fn candidate<const N: usize>(id: &str, capacity: u64, used: u64, domain: [(&str,
         is_foreign: false,
         is_contested: false,
         has_disk_fault: false,
+        terms: crate::row::Terms::default(),
         kind: crate::row::NodeKind::Basic,
     }
 }

@@ -46,6 +46,7 @@ fn candidates() -> impl Strategy<Value = Vec<Candidate>> {
             is_foreign: false,
             is_contested: false,
             has_disk_fault: false,
+            terms: crate::row::Terms::default(),
             kind: crate::row::NodeKind::Basic,
         };
         all.into_iter().enumerate().map(candidate).collect()

@@ -15,6 +15,7 @@ const POLICY: RepairPolicy = RepairPolicy {
     delay: Millis::new(900),
     delay_few: Millis::new(180),
     delay_last: Millis::new(60),
+    max_away: Millis::new(100_000),
     outage_ended_at: Timestamp::EPOCH,
 };
 const NOW: Timestamp = Timestamp::from_millis(10_000);

@@ -4,8 +4,8 @@ use super::{ChunkToCopy, Planner, RepairRound};
 use crate::command::CopyPlan;
 use crate::id::{ChunkId, NodeId};
 use crate::placement::{CopyRequest, Purpose};
-use crate::repair::{NodeLookup, Standing, TaskClass};
-use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskKind, TaskReason};
+use crate::repair::{NodeLookup, Standing, TaskClass, Workload};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskKind, TaskReason, Terms};
 use crate::units::Timestamp;
 
 impl<N: NodeLookup> Planner<'_, N> {
@@ -36,6 +36,8 @@ impl<N: NodeLookup> Planner<'_, N> {
         let is_last = TaskClass::from(reason) == TaskClass::LastCopy;
         let is_eligible = |node: &NodeId| {
             workload.target_has_room(node, topology.failure_domain(node), reason)
+                && workload.can_receive(node, &terms_of(node, nodes), reason)
+                && (reason != TaskReason::Extra || !topology.may_sleep(node))
                 && memory.budget.allows_target(node, reason, now)
                 && (is_last || memory.backoff_until(node, now).is_none())
                 && !nodes.is_late(node)
@@ -79,7 +81,10 @@ impl<N: NodeLookup> Planner<'_, N> {
         nodes.push(from.clone());
         let is_worth_it = match chunk.reason {
             TaskReason::Rebalance => {
-                self.imbalance.allows(from, target, chunk.row.size)
+                // With an extra copy, the move would free no space.
+                let after = [&chunk.kept[..], std::slice::from_ref(target)].concat();
+                topology.copies_to_keep(&after, after.len()) == after.len()
+                    && self.imbalance.allows(from, target, chunk.row.size)
                     && topology.preserves_spread(&nodes, from, target)
             }
             _ => topology.improves_spread(&nodes, from, target),
@@ -108,6 +113,9 @@ impl<N: NodeLookup> Planner<'_, N> {
             return false;
         }
         let has_room = self.workload.target_has_room(target, domain, reason)
+            && self
+                .workload
+                .can_receive(target, &terms_of(target, self.round.nodes), reason)
             && self.memory.budget.allows_target(target, reason, now);
         let Some(source) = self.source_of(row, target, reason).filter(|_| has_room) else {
             return false;
@@ -116,6 +124,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         self.workload
             .count(target, domain, TaskKind::Replicate, reason, source.as_ref());
         self.workload.record_copy(target, id, reason);
+        self.workload.queue_transfer(target, source.as_ref(), row.size);
         self.plan.promises.push((target.clone(), row.size));
         self.plan.copies.push(CopyPlan {
             chunk: id.clone(),
@@ -133,18 +142,27 @@ impl<N: NodeLookup> Planner<'_, N> {
         let now = self.round.now;
         let nodes = self.round.nodes;
         let others = || Standing::of_copies(row, nodes).filter(|(id, _)| *id != target);
-        let mut sources = others()
-            .filter(|(id, copy)| copy.is_source && !nodes.is_late(id))
-            .peekable();
-        if sources.peek().is_none() {
+        let sources = || others().filter(|(id, copy)| copy.is_source && !nodes.is_late(id));
+        if sources().next().is_none() {
             return others().any(|(_, copy)| copy.is_last_resort).then_some(None);
         }
+        // It is better to wait for another source than to use up a reserve, or to start a copy that takes very long.
+        let drawback = |id: &NodeId| {
+            let terms = terms_of(id, nodes);
+            (
+                terms.is_in_reserve(),
+                terms.time_to_send(row.size) > Workload::LINE_TIME,
+            )
+        };
+        let least_drawback = sources().map(|(id, _)| drawback(id)).min();
         let has_room = |id: &NodeId| {
-            self.workload.source_has_room(id, reason)
+            Some(drawback(id)) == least_drawback
+                && self.workload.source_has_room(id, reason)
+                && self.workload.can_send(id, &terms_of(id, nodes), reason)
                 && self.memory.budget.allows(target, Some(id), reason, now)
         };
         // A draining node would otherwise send a share of all its chunks, which the other nodes can split among them.
-        sources
+        sources()
             .filter(|(id, _)| has_room(id))
             .min_by_key(|(id, copy)| {
                 (
@@ -155,6 +173,10 @@ impl<N: NodeLookup> Planner<'_, N> {
             })
             .map(|(id, _)| Some(id.clone()))
     }
+}
+
+fn terms_of(id: &NodeId, nodes: &impl NodeLookup) -> Terms {
+    nodes.node(id).map(|node| node.disk.terms).unwrap_or_default()
 }
 
 /// Returns the nodes that can read from none of the sources of a chunk.

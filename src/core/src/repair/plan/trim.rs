@@ -3,6 +3,7 @@
 use super::Planner;
 use crate::command::{TrimPlan, VerificationPlan};
 use crate::id::{ChunkId, NodeId, digest};
+use crate::placement::steady_copies;
 use crate::repair::{ChunkHealth, NodeLookup, TaskClass, choose_verifier, holders_to_verify};
 use crate::row::{ChunkRow, TaskKind, TaskReason};
 use crate::units::ByteSize;
@@ -38,9 +39,11 @@ impl<N: NodeLookup> Planner<'_, N> {
                 self.drop_copy(id, row, &replica.node, TaskReason::Surplus);
             }
         }
-        let surplus = left.len() - wanted;
+        let topology = self.round.topology;
+        let to_keep = topology.copies_to_keep(&left, wanted);
+        let surplus = left.len().saturating_sub(to_keep);
         if surplus == 0 {
-            if health.counted.len() > health.available.len() || health.proven.len() > wanted {
+            if health.counted.len() > health.available.len() || health.proven.len() > to_keep {
                 self.memory.keep_surplus(id);
             } else {
                 self.memory.clear_surplus(id);
@@ -85,6 +88,13 @@ impl<N: NodeLookup> Planner<'_, N> {
                 .cloned()
                 .unwrap_or(node);
             let node = unverifiable.filter(|_| self.is_verifiable(&node)).unwrap_or(node);
+            let (sleepers, steady): (Vec<_>, Vec<_>) = left.iter().partition(|node| topology.may_sleep(node));
+            let node = match sleepers.last() {
+                Some(&sleeper) if steady.len() <= steady_copies(wanted) && steady.contains(&&node) => {
+                    sleeper.clone()
+                }
+                _ => node,
+            };
             self.drop_copy(id, row, &node, TaskReason::Surplus);
             left.retain(|other| *other != node);
         }
@@ -239,6 +249,7 @@ mod tests {
                 delay,
                 delay_few: delay,
                 delay_last: delay,
+                max_away: delay,
                 outage_ended_at: now,
             },
             placement: PlacementPolicy {

@@ -125,7 +125,10 @@ impl Health {
                     .missing_copy_reason(id, row, &health, node_map, deadline);
                 obstacles.push(waits.await?.into_text());
             }
-            None => obstacles.extend(self.shared_domain(row, node_map).map(poor_spread)),
+            None => {
+                obstacles.extend(self.shared_domain(row, node_map).map(poor_spread));
+                obstacles.extend(extra_copies(&health, wanted, node_map).map(str::to_owned));
+            }
         }
         let facts = ChunkFacts {
             size: row.size,
@@ -153,6 +156,22 @@ impl Health {
             waits_until: health.waits_until,
         };
         Ok((facts, obstacles))
+    }
+}
+
+/// Explains why a chunk has more copies than desired, or will get them.
+fn extra_copies(health: &ChunkHealth, wanted: usize, node_map: &NodeMap) -> Option<&'static str> {
+    let topology = &node_map.topology;
+    if topology.missing_extra_copies(&health.counted, wanted) > 0 {
+        Some("too few copies would be present while its nodes sleep, so it needs an extra copy")
+    } else if topology
+        .copies_to_keep(&health.counted, wanted)
+        .min(health.counted.len())
+        > wanted
+    {
+        Some("it keeps extra copies, so that enough are present while its nodes sleep")
+    } else {
+        None
     }
 }
 

@@ -1,7 +1,7 @@
 //! Explanation of a node's state.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use zephyrfs_core::engine::{At, TaskKey};
 use zephyrfs_core::health::describe_links;
@@ -9,10 +9,11 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::{Exclusion, Purpose};
 use zephyrfs_core::repair::{NodeLookup as _, TaskClass};
 use zephyrfs_core::row::{
-    DesiredState, DiskEvidence, DiskState, NodeRow, NodeStatus, ObservedState, TaskKind, TaskRow, Usage,
+    DesiredState, DiskEvidence, DiskState, NodeRow, NodeStatus, ObservedState, TaskKind, TaskRow, Traffic,
+    Usage,
 };
 use zephyrfs_core::sites::advice;
-use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
+use zephyrfs_core::units::{AppliedIndex, ByteSize, Millis, Timestamp};
 use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::{MAX_TASKS, Why, rfc3339};
@@ -51,7 +52,9 @@ impl Health {
         let id = details.id;
         let RecentChanges { changes, after } =
             self.watch.recent_changes(&["node", "task"], id.as_str()).await?;
-        let mut obstacles = obstacles(&details.node, &facts, &node_map);
+        let max_away = self.base.settings().max_away.into();
+        let mut obstacles = Vec::from_iter(absence(&details.node, max_away, node_map.now));
+        obstacles.extend(self::obstacles(&details.node, &facts, &node_map));
         obstacles.extend(disk_doubts(&details.node.disk));
         if node_map.is_local(&id) {
             obstacles.extend(advice(&details.node, node_map.sites().exposure(&id)).map(str::to_owned));
@@ -60,8 +63,10 @@ impl Health {
         obstacles.extend(describe_links(
             links.filter(|link| link.from == id || link.to == id),
         ));
+        let summary = summary(&id, &facts, &obstacles);
+        obstacles.extend(terms(&details.node, max_away, node_map.now));
         let value = Why {
-            summary: summary(&id, &facts, &obstacles),
+            summary,
             kind: "node",
             id: id.into(),
             obstacles,
@@ -179,6 +184,56 @@ impl Health {
             .map(|((class, kind), tasks)| TaskCount { class, kind, tasks });
         Ok((counts.collect(), first))
     }
+}
+
+/// Explains an absence that the node's owner has announced.
+fn absence(node: &NodeRow, max_away: Millis, now: Timestamp) -> Option<String> {
+    const WAITING: &str = "repair waits for chunks with two other copies present until";
+    if let Some(until) = node.asleep_until(max_away) {
+        let (is_expected, until) = (now < until, rfc3339(until));
+        return Some(if is_expected {
+            format!("it is asleep, as its owner has announced; {WAITING} {until}")
+        } else {
+            format!("it was expected back by {until}, so it counts as failed")
+        });
+    }
+    let since = node.disk.terms.exhausted_since()?;
+    Some(format!(
+        "it has used up its monthly traffic, so its copies have not counted since {}; {WAITING} {}",
+        rfc3339(since),
+        rfc3339(since.plus(max_away))
+    ))
+}
+
+/// Describes what the node's owner has declared, or should declare.
+fn terms(node: &NodeRow, max_away: Millis, now: Timestamp) -> Vec<String> {
+    let terms = node.disk.terms;
+    let mut lines = Vec::new();
+    if let Some(declared) = terms.away_for {
+        let span = humantime::format_duration(Duration::from_millis(declared.min(max_away).get()));
+        let limit = if declared > max_away {
+            ", which is the limit `coordinator.max_away`"
+        } else {
+            ""
+        };
+        lines.push(format!("it may sleep for {span}{limit}"));
+    }
+    if node.seems_to_sleep(now) {
+        lines.push(format!(
+            "it has returned from {} long absences; if it sleeps, start it with --away-for",
+            terms.long_absences
+        ));
+    }
+    if terms.is_own_request && (node.is_paused() || node.drain().is_some()) {
+        lines.push("its owner has asked for this, not an operator".to_owned());
+    }
+    if terms.traffic == Traffic::Reserve {
+        lines.push("it keeps the rest of its monthly traffic for last copies".to_owned());
+    }
+    for (verb, rate) in [("sends", terms.upload_rate), ("receives", terms.download_rate)] {
+        lines.extend(rate.map(|rate| format!("it {verb} at most {} per second", ByteSize::new(rate))));
+    }
+    lines
 }
 
 /// Reasons why the copies on the node do not justify the deletion of others.
