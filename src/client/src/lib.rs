@@ -52,6 +52,9 @@ pub use files::{
     StoredFiles, TransferError, chunking, escape, proxy, read_key,
 };
 pub use files::{KeyUse, RotateOptions};
+#[doc(hidden)]
+pub use nodes::forwarding;
+pub use nodes::forwarding::Forwarding;
 pub use nodes::{Download, NodeClient, NodeError, RECEIPT, RECEIVED_BYTES};
 pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};
 pub use reqwest::{StatusCode, Url};

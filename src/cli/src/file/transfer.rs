@@ -8,8 +8,8 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use zephyrfs_client::{
-    ClientError, Exclusions, Files, GetOptions, LocalFiles, MAX_CHUNK, Moment, Outcome, Report, RetrySafety,
-    StoreOptions, TransferError, escape,
+    ClientError, Exclusions, Files, Forwarding, GetOptions, LocalFiles, MAX_CHUNK, Moment, Outcome, Report,
+    RetrySafety, StoreOptions, TransferError, escape,
 };
 
 use super::input::Input;
@@ -80,6 +80,15 @@ pub(crate) struct PutArgs {
     /// --chunk-size then limits the largest chunk
     #[arg(long)]
     content_defined_chunks: bool,
+    /// Send each chunk once, and have the nodes forward it to each other: always, never, or auto if this machine's uplink is
+    /// slower than theirs
+    #[arg(
+        long,
+        value_name = "WHEN",
+        env = "COORDINATOR_FORWARDING",
+        default_value = "auto"
+    )]
+    forwarding: Forwarding,
 }
 
 impl PutArgs {
@@ -253,6 +262,7 @@ async fn put_input(
     }
     let options = args.store_options();
     let store = async |files: Files| -> Result<Report, CliError> {
+        let files = files.with_forwarding(args.forwarding);
         let Some(id) = args.target() else {
             let local = spool(input).await?;
             return Ok(files.store(local, &options).await?);
@@ -290,7 +300,9 @@ async fn put_paths(
         {
             refuse_name_of_folder(&files, id, session).await?;
         }
-        let files = files.with_confirmation(confirm_deletion);
+        let files = files
+            .with_confirmation(confirm_deletion)
+            .with_forwarding(args.forwarding);
         files.store(local, &args.store_options()).await
     };
     let report = with_bar(session, &args.keys, store).await??;

@@ -1,4 +1,7 @@
 //! How fast each node has sent lately, and how much it still has to send. Readers choose their nodes by that.
+//! Writers use the measurements in [`uplink`].
+
+pub(super) mod uplink;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,9 +28,12 @@ const SIMILAR: f64 = 2.0;
 /// A node that is this many times slower than another one is avoided, even if it is nearer.
 const MUCH_SLOWER: f64 = 4.0;
 
-/// The measurements of all nodes, by id. Clones share them.
+/// The measurements of all nodes, by id, and those of the own line. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Speeds(Arc<Mutex<BTreeMap<String, Meter>>>);
+pub(super) struct Speeds {
+    meters: Arc<Mutex<BTreeMap<String, Meter>>>,
+    pub(super) uplink: uplink::Uplink,
+}
 
 /// All transfers from one node share its line, so they are measured together.
 #[derive(Debug)]
@@ -121,7 +127,11 @@ pub(super) struct Prospect {
 
 impl Speeds {
     pub(super) fn outlook(&self, node: &str) -> Outlook {
-        self.0.lock().get(node).map(Meter::outlook).unwrap_or_default()
+        self.meters
+            .lock()
+            .get(node)
+            .map(Meter::outlook)
+            .unwrap_or_default()
     }
 
     /// Compares nodes that could send these bytes. One that was not measured yet is taken to be as fast as the best.
@@ -141,7 +151,7 @@ impl Speeds {
 
     /// Notes that a node is asked for these bytes.
     pub(super) fn request(&self, node: &str, bytes: u64) -> Load {
-        let mut meters = self.0.lock();
+        let mut meters = self.meters.lock();
         meters.entry(node.to_owned()).or_insert_with(Meter::new).backlog += bytes;
         Load {
             speeds: self.clone(),
@@ -189,7 +199,7 @@ impl Load {
     }
 
     fn change(&self, change: impl FnOnce(&mut Meter)) {
-        if let Some(meter) = self.speeds.0.lock().get_mut(&self.node) {
+        if let Some(meter) = self.speeds.meters.lock().get_mut(&self.node) {
             // Small transfers must not keep an old measurement alive.
             if self.is_measured {
                 meter.advance();

@@ -3,6 +3,7 @@
 mod dialer;
 mod download;
 mod error;
+pub mod forwarding;
 mod joined;
 mod pools;
 
@@ -29,6 +30,7 @@ use crate::transport::{Http, Transport, TransportError};
 pub(crate) use download::ChunkPart;
 pub use download::Download;
 pub use error::NodeError;
+use forwarding::{FORWARD_TO, OpenForwarding, Stored, list_nodes};
 use joined::JoinedNodes;
 use pools::Pools;
 
@@ -366,12 +368,12 @@ impl NodeClient {
     /// # Errors
     /// [`NodeError`]; the node may have the chunk nevertheless.
     pub async fn put(&self, address: &str, chunk: &str, content: Bytes) -> Result<(), NodeError> {
-        self.put_body(address, chunk, content.len() as u64, content.into(), false)
+        self.put_body(address, chunk, content.len() as u64, content.into(), false, &[])
             .await
             .map(drop)
     }
 
-    /// Like [`Self::put`], for a body of `size` bytes that may be a stream. Returns the receipt if one is wanted.
+    /// Like [`Self::put`], for a body of `size` bytes that may be a stream. The node may forward it to the nodes with these ids.
     pub(crate) async fn put_body(
         &self,
         address: &str,
@@ -379,25 +381,40 @@ impl NodeClient {
         size: u64,
         body: Body,
         wants_receipt: bool,
-    ) -> Result<Option<String>, NodeError> {
-        let receipt = |response: Response| {
-            let text = response.headers().get(RECEIPT)?.to_str().ok();
-            text.filter(|text| text.len() <= MAX_RECEIPT).map(str::to_owned)
+        forward_to: &[&str],
+    ) -> Result<Stored, NodeError> {
+        let stored = |response: Response| {
+            let receipt = response
+                .headers()
+                .get(RECEIPT)
+                .and_then(|text| text.to_str().ok());
+            let receipt = receipt
+                .filter(|text| text.len() <= MAX_RECEIPT)
+                .map(str::to_owned);
+            let forwards = response.headers().contains_key(FORWARD_TO);
+            Stored {
+                receipt,
+                forwarding: forwards.then_some(OpenForwarding(response)),
+            }
         };
         let watch = self.watch(address, size);
         let mut batched = None;
         if let Some(content) = body.as_bytes()
             && content.len() <= batch::MAX_CHUNK
+            && forward_to.is_empty()
         {
             let content = Some(Bytes::copy_from_slice(content));
             batched = Some(Box::pin(self.send_with_others(address, chunk, content, wants_receipt)).await?);
         }
         if let Some(response) = batched.as_mut().and_then(|batched| batched.response.take()) {
-            return self.accept(address, response).await.map(receipt);
+            return self.accept(address, response).await.map(stored);
         }
         let mut request = self.request(Method::PUT, address, chunk)?;
         if wants_receipt {
             request.builder = request.builder.header(RECEIPT, "wanted");
+        }
+        if !forward_to.is_empty() {
+            request.builder = request.builder.header(FORWARD_TO, list_nodes(forward_to));
         }
         request.builder = request
             .builder
@@ -407,7 +424,7 @@ impl NodeClient {
         request.is_large = size > MAX_SMALL_UPLOAD;
         tokio::select! {
             biased;
-            response = self.send(address, request, &watch) => response.map(receipt),
+            response = self.send(address, request, &watch) => response.map(stored),
             never = self.follow_upload(address, chunk, size, &watch) => match never {},
         }
     }

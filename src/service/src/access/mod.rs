@@ -2,6 +2,7 @@
 
 mod authors;
 mod expiring;
+mod forwarding;
 mod joining;
 mod reaching;
 mod tickets;

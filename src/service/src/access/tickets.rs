@@ -20,6 +20,7 @@ use zephyrfs_tls::{
 
 use super::Access;
 use super::authors::readable_chunks;
+use super::forwarding::FORWARD;
 use super::tokens::{revocation_row, valid_token};
 use crate::base::validate::invalid;
 use crate::base::{Credential, Identity, Reach, RequestContext, ServiceError, local, validate};
@@ -91,7 +92,12 @@ impl Access {
         request: wire::IssueTicketsRequest,
         context: RequestContext,
     ) -> Result<At<Tickets>, ServiceError> {
-        let operation = chunk_operation(&request.operation)?;
+        let is_forwarding = request.operation == FORWARD;
+        let operation = if is_forwarding {
+            ChunkOperation::Write
+        } else {
+            chunk_operation(&request.operation)?
+        };
         validate::at_most("chunks", "chunks", request.chunks.len(), PAGE)?;
         let file = self.file_of_ticket(format_args!(""), request.file_id, request.upload_id)?;
         let (mut places, mut by_file) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
@@ -111,7 +117,11 @@ impl Access {
         if by_file.is_empty() {
             by_file.insert(file, Vec::new());
         }
-        let sizes = self.permit(operation, by_file, &context).await?;
+        let sizes = if is_forwarding {
+            self.permit_forwarding(&places, &context).await?
+        } else {
+            self.permit(operation, by_file, &context).await?
+        };
         let key = self.ticket_key.as_ref().ok_or(ServiceError::Internal)?;
         let reads = ReadSet {
             nodes: places.iter().map(|(_, node)| node.clone()).collect(),

@@ -22,13 +22,14 @@ use zephyrfs_client::{RECEIPT, RECEIVED_BYTES};
 use zephyrfs_runtime::direct::Block;
 
 use super::error::ApiError;
+use super::forwarding::forward;
 use super::state::{ApiState, Lane, SMALL_PART};
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, PART, RangeReader};
 use crate::node::Node;
 
 /// Time without data after which an upload fails. A client that has lost its network never closes its connection.
-const MAX_SILENCE: Duration = Duration::from_secs(120);
+pub(super) const MAX_SILENCE: Duration = Duration::from_secs(120);
 
 /// Each part of an upload costs a change of threads and a wait for the disk.
 const WRITTEN_PART: usize = 1 << 20;
@@ -51,7 +52,8 @@ pub(super) async fn put(
     } else {
         None
     };
-    Ok((StatusCode::CREATED, receipt, "chunk stored\n").into_response())
+    let response = forward(&state, id, &headers).unwrap_or_else(|| "chunk stored\n".into_response());
+    Ok((StatusCode::CREATED, receipt, response).into_response())
 }
 
 fn until_silent(body: Body) -> impl Stream<Item = io::Result<Bytes>> {
@@ -316,7 +318,7 @@ fn examine(
 }
 
 /// Reads parts of a chunk.
-trait Parts: Send + 'static {
+pub(super) trait Parts: Send + 'static {
     fn read(&mut self, part: &mut Block) -> io::Result<()>;
 }
 
@@ -333,7 +335,7 @@ impl Parts for RangeReader {
 }
 
 /// Sends all parts. The memory for them is allocated here, because threads that only allocate keep too much of it.
-fn stream<R: Parts>(
+pub(super) fn stream<R: Parts>(
     node: Arc<Node>,
     id: ChunkId,
     reader: R,

@@ -5,6 +5,7 @@ mod batch;
 mod chunks;
 mod completion;
 mod error;
+mod forwarding;
 mod state;
 mod trees;
 
@@ -33,6 +34,7 @@ pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
         .head(chunks::head)
         .put(chunks::put)
         .post(chunks::confirm)
+        .options(forwarding::probe)
         .delete(chunks::delete);
     let state = ApiState::new(node, gate);
     Router::new()
@@ -57,7 +59,7 @@ async fn authorize(
     let operation = match *request.method() {
         Method::HEAD => None,
         Method::GET => Some(ChunkOperation::Read),
-        Method::PUT | Method::POST => Some(ChunkOperation::Write),
+        Method::PUT | Method::POST | Method::OPTIONS => Some(ChunkOperation::Write),
         _ => Some(ChunkOperation::Delete),
     };
     let (parts, body) = request.into_parts();

@@ -23,6 +23,9 @@ const FAST_TRANSFERS: usize = 16;
 /// Chunks in all batches together. Each needs memory, and a descriptor beyond those of the connections.
 const BATCHED_CHUNKS: usize = 512;
 
+/// Copies that are forwarded at the same time. Each needs two descriptors, and the buffers of a connection.
+const FORWARDED_COPIES: usize = 32;
+
 /// Size of a small part in bytes.
 pub(super) const SMALL_PART: usize = 16 << 10;
 
@@ -34,6 +37,7 @@ pub(super) struct ApiState {
     pub(super) trees: Arc<Mutex<Trees>>,
     fast_transfers: Arc<Semaphore>,
     batched: Arc<Semaphore>,
+    forwarded: Arc<Semaphore>,
     /// Bytes that the running uploads of each chunk have received together.
     uploads: Arc<Mutex<HashMap<ChunkId, Arc<AtomicU64>>>>,
 }
@@ -61,6 +65,7 @@ impl ApiState {
             trees: Arc::default(),
             uploads: Arc::default(),
             batched: Arc::new(Semaphore::new(BATCHED_CHUNKS.min(descriptor_limit() / 16))),
+            forwarded: Arc::new(Semaphore::new(FORWARDED_COPIES.min(descriptor_limit() / 64))),
         }
     }
 
@@ -79,6 +84,11 @@ impl ApiState {
     /// Returns `None` while other batches have too many chunks.
     pub(super) fn room_for_batch(&self, chunks: u32) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.batched).try_acquire_many_owned(chunks).ok()
+    }
+
+    /// Returns `None` while the node forwards too many copies.
+    pub(super) fn room_for_forwarding(&self, copies: u32) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.forwarded).try_acquire_many_owned(copies).ok()
     }
 
     /// Rejects a request for another node.

@@ -1,6 +1,8 @@
 //! Sends chunks to the storage nodes of a plan. It neither asks for plans nor repeats anything; the upload does that.
 //! A round that only busy nodes can complete ends with a pause.
 
+mod forwarding;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +12,6 @@ use bytes::Bytes;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout_at};
 use zephyrfs_proto::coordinator::ChunkTargets;
 use zephyrfs_tls::ChunkOperation;
@@ -19,13 +20,20 @@ use super::content::HashedFile;
 use super::retry::{MayImprove, needs_other_nodes};
 use super::writer::Writer;
 use crate::files::backoff::Backoff;
+use crate::files::speeds::uplink::LARGE_CHUNK;
 use crate::files::suspects::{NodeFailure, Suspects};
 use crate::files::tickets::{ChunkOfFile, Tickets};
 use crate::files::window::{CHUNKS_PER_FILE, IN_MEMORY, Share};
+use crate::nodes::forwarding::OpenForwarding;
 use crate::{NodeClient, NodeError, StatusCode, TransferError};
+use forwarding::Route;
 
 /// Minimum time for further copies once there are enough.
 const MIN_EXTRA_TIME: Duration = Duration::from_secs(1);
+
+/// A copy that the file needs is given up once it is behind another one by this many times that one's duration, and by this time.
+const SLOW_FACTOR: u32 = 3;
+const MIN_SLOW_TIME: Duration = Duration::from_secs(3);
 
 /// The nodes for the chunks of a file, as the coordinator has chosen them.
 #[derive(Debug, Clone, Default)]
@@ -142,16 +150,49 @@ struct SentChunk {
 /// One chunk while it is sent to its nodes.
 struct OutgoingChunk<'c> {
     position: usize,
+    id: String,
+    size: u64,
     targets: &'c ChunkTargets,
     tickets: Tickets<'c>,
     /// It is loaded when the first node needs it, and all nodes share it.
-    content: OnceCell<LoadedChunk<'c>>,
+    content: tokio::sync::Mutex<Option<Arc<LoadedChunk<'c>>>>,
+    /// The last time at which it was loaded. The wait for the window before that says nothing about a node.
+    loaded_at: Mutex<Option<Instant>>,
 }
 
 struct LoadedChunk<'c> {
     share: Share<'c>,
     /// `None` for a large chunk, which is read from its source again for each node.
     bytes: Option<Bytes>,
+}
+
+impl OutgoingChunk<'_> {
+    fn name_on(&self, node: &str) -> String {
+        NodeClient::on_node(&self.id, node)
+    }
+
+    /// Returns true if a node should have the chunk, so that its confirmation is enough.
+    fn needs_no_content(&self, node: &str) -> bool {
+        !self.targets.needs_receipt && self.targets.stored.iter().any(|id| id == node)
+    }
+
+    /// Frees the chunk's share of the window, after it has arrived.
+    async fn release_content(&self) {
+        if let Some(loaded) = self.content.lock().await.take().and_then(Arc::into_inner) {
+            loaded.share.finish();
+        }
+    }
+}
+
+/// The state of the copies of one chunk.
+struct Copies<'r> {
+    /// The addresses of the nodes that have not answered, by their id.
+    waiting: BTreeMap<&'r str, &'r str>,
+    /// Nodes with one address may be one machine, so they count once.
+    holders: BTreeSet<String>,
+    /// The nodes that were left because others were much faster.
+    slow: Vec<&'r str>,
+    awaits_deletion: bool,
 }
 
 impl<'r> Round<'r> {
@@ -207,7 +248,7 @@ impl<'r> Round<'r> {
         })
     }
 
-    /// Brings one chunk to its nodes: the client sends it to all of them at the same time.
+    /// Brings one chunk to its nodes.
     async fn send_chunk(&self, position: usize) -> Result<SentChunk, TransferError> {
         let transfer = &self.writer.transfer;
         let Some(targets) = self.plan.chunks.get(position) else {
@@ -220,79 +261,193 @@ impl<'r> Round<'r> {
             });
         }
         let _slot = transfer.window.slot().await?;
-        let mut waiting = self.usable_nodes(targets);
+        let mut nodes = self.usable_nodes(targets);
         let chunk = OutgoingChunk {
             position,
+            id: self.file.chunks[position].hash.to_string(),
+            size: self.file.chunks[position].size,
             targets,
-            tickets: self.tickets(position, &waiting).await?,
-            content: OnceCell::new(),
+            tickets: self.tickets(position, &nodes).await?,
+            content: tokio::sync::Mutex::default(),
+            loaded_at: Mutex::default(),
         };
 
-        let began = Instant::now();
-        let mut sending = FuturesUnordered::new();
-        for (&node, &address) in &waiting {
-            let copy = self.send_copy(&chunk, node, address);
-            sending.push(async move { (node, address, copy.await) });
+        let stored = nodes.keys().filter(|node| chunk.needs_no_content(node)).count();
+        let mut route = None;
+        if stored < self.plan.copies.min(nodes.len()) {
+            self.content(&chunk).await?;
+            // While this chunk has waited for the window, earlier ones may have found a node to be slow.
+            let count_before = nodes.len();
+            let still_usable = self.usable_nodes(targets);
+            nodes.retain(|node, _| still_usable.contains_key(node));
+            if nodes.len() < self.plan.copies.min(count_before) && !self.is_last_resort {
+                return Ok(SentChunk {
+                    copies: stored,
+                    awaits_deletion: targets.is_waiting,
+                });
+            }
+            route = Box::pin(self.route(&chunk, &nodes)).await;
         }
-        // Nodes with one address may be one machine, so they count once.
-        let mut holders = BTreeSet::new();
-        let mut awaits_deletion = targets.is_waiting;
+
+        let began = Instant::now();
+        let mut copies = Copies {
+            waiting: nodes,
+            holders: BTreeSet::new(),
+            slow: Vec::new(),
+            awaits_deletion: targets.is_waiting,
+        };
+        Box::pin(self.send_copies(&chunk, route, &mut copies)).await?;
+        let is_complete = copies.holders.len() >= self.plan.copies;
+        for node in copies.slow {
+            transfer.suspects.blame_if_silent(node, began);
+            if !is_complete {
+                self.exclude(
+                    node,
+                    NodeFailure::new(format!("{node}: slower than the other nodes")),
+                );
+            }
+        }
+        if is_complete {
+            chunk.release_content().await;
+        }
+        Ok(SentChunk {
+            copies: copies.holders.len(),
+            awaits_deletion: copies.awaits_deletion,
+        })
+    }
+
+    /// Sends a chunk along its route and to all other nodes at the same time, and then to those that the route has missed.
+    async fn send_copies(
+        &self,
+        chunk: &OutgoingChunk<'r>,
+        route: Option<Route<'r>>,
+        copies: &mut Copies<'r>,
+    ) -> Result<(), TransferError> {
+        let began = Instant::now();
+        let send = |node: &'r str, address: &'r str| async move {
+            (node, self.send_copy(chunk, node, address).await)
+        };
+        let mut sending = FuturesUnordered::new();
+        let mut routed = Vec::new();
+        for (&node, &address) in &copies.waiting {
+            if route.as_ref().is_some_and(|route| route.includes(node)) {
+                routed.push((node, address));
+            } else {
+                sending.push(send(node, address));
+            }
+        }
+
+        if let Some(route) = route {
+            let mut forwarding = Box::pin(self.forward(chunk, &route));
+            let mut answers = Vec::new();
+            let forwarded = loop {
+                tokio::select! {
+                    biased;
+                    forwarded = &mut forwarding => break forwarded?,
+                    Some((node, answer)) = sending.next() => answers.push((node, answer?)),
+                }
+            };
+            answers.extend(forwarded.answers);
+            for (node, answer) in answers {
+                self.record(chunk, copies, node, answer).await?;
+            }
+            let is_complete = copies.holders.len() >= self.plan.copies;
+            for (node, address) in routed {
+                if forwarded.slow.contains(&node) && (is_complete || !self.is_last_resort) {
+                    copies.waiting.remove(node);
+                    copies.slow.push(node);
+                } else if is_complete && forwarded.has_worked {
+                    // The coordinator has the chunk copied there later, which spares the uplink.
+                    copies.waiting.remove(node);
+                } else if copies.waiting.contains_key(node) {
+                    sending.push(send(node, address));
+                }
+            }
+        }
+
+        let elapsed = || chunk.loaded_at.lock().unwrap_or(began).max(began).elapsed();
         let mut deadline = None;
+        let mut is_complete = false;
         loop {
+            if !is_complete && copies.holders.len() >= self.plan.copies {
+                is_complete = true;
+                // A slow node does not delay the file. The coordinator has the chunk copied there later.
+                deadline = Some(Instant::now() + elapsed().max(MIN_EXTRA_TIME));
+            }
             let next = match deadline {
                 None => sending.next().await,
                 Some(deadline) => timeout_at(deadline, sending.next()).await.unwrap_or_default(),
             };
-            let Some((node, address, result)) = next else {
+            let Some((node, answer)) = next else {
                 break;
             };
-            waiting.remove(node);
-            match result? {
-                Ok(()) if holders.insert(chunk.tickets.client(node).machine(address).to_owned()) => {
-                    transfer.suspects.clear(node)
-                }
-                Ok(()) => {
-                    let reason = format!("{address}: several nodes have this address");
-                    self.exclude(node, NodeFailure::new(reason));
-                }
-                Err(error) => {
-                    self.check_source(position, &error).await?;
-                    // A node refuses a chunk with this status while it is still deleting an old copy.
-                    if error.status() == Some(StatusCode::CONFLICT) {
-                        awaits_deletion = true;
-                        self.exclude(node, NodeFailure::new(error.to_string()));
-                    } else {
-                        let mut failure = transfer.suspects.blame_for(node, &error);
-                        let is_cut_off = error.status().is_none() && !error.is_stall();
-                        failure.may_have_moved =
-                            is_cut_off && chunk.tickets.client(node).has_several_addresses();
-                        self.exclude(node, failure);
-                    }
-                }
+            let answer = answer?;
+            if !is_complete && answer.is_ok() && self.sets_pace(chunk, copies, node) {
+                // At worst, the other copies have got nothing of the line so far.
+                let factor = SLOW_FACTOR.max(copies.waiting.len() as u32);
+                deadline = Some(Instant::now() + (elapsed() * factor).max(MIN_SLOW_TIME));
             }
-            if deadline.is_none() && holders.len() >= self.plan.copies {
-                // A slow node does not delay the file. The coordinator has the chunk copied there later.
-                deadline = Some(Instant::now() + began.elapsed().max(MIN_EXTRA_TIME));
-            }
+            self.record(chunk, copies, node, answer).await?;
         }
         drop(sending);
 
-        let loaded = chunk.content.into_inner();
-        for node in waiting.into_keys() {
+        let is_loaded = chunk.content.lock().await.is_some();
+        for &node in copies.waiting.keys() {
             // Otherwise the node was not slow: its request was still waiting for a share of the window.
-            if loaded.is_some() || targets.stored.iter().any(|id| id == node) {
-                transfer.suspects.blame_if_silent(node, began);
+            if is_loaded || chunk.needs_no_content(node) {
+                copies.slow.push(node);
             }
         }
-        if holders.len() >= self.plan.copies
-            && let Some(loaded) = loaded
-        {
-            loaded.share.finish();
+        Ok(())
+    }
+
+    /// Returns true if the time in which a node has stored a chunk is a fair measure for the others. Then copies that take much
+    /// longer go to spare nodes. Without those, the last resort waits for them.
+    fn sets_pace(&self, chunk: &OutgoingChunk<'r>, copies: &Copies<'r>, node: &str) -> bool {
+        let uplink = &self.writer.transfer.files.speeds.uplink;
+        let mut is_own_local = false;
+        let mut are_all_local = true;
+        for (&id, &address) in &copies.waiting {
+            let is_local = uplink.is_local(id, address);
+            is_own_local |= is_local && id == node;
+            are_all_local &= is_local;
         }
-        Ok(SentChunk {
-            copies: holders.len(),
-            awaits_deletion,
-        })
+        let was_large_upload = chunk.size >= LARGE_CHUNK && !chunk.needs_no_content(node);
+        was_large_upload && !self.is_last_resort && (are_all_local || !is_own_local)
+    }
+
+    /// Counts the copy of a node, or records its failure.
+    async fn record(
+        &self,
+        chunk: &OutgoingChunk<'r>,
+        copies: &mut Copies<'r>,
+        node: &str,
+        answer: Result<(), NodeError>,
+    ) -> Result<(), TransferError> {
+        let suspects = &self.writer.transfer.suspects;
+        let client = chunk.tickets.client(node);
+        let address = copies.waiting.remove(node).unwrap_or_default();
+        match answer {
+            Ok(()) if copies.holders.insert(client.machine(address).to_owned()) => suspects.clear(node),
+            Ok(()) => {
+                let reason = format!("{address}: several nodes have this address");
+                self.exclude(node, NodeFailure::new(reason));
+            }
+            Err(error) => {
+                self.check_source(chunk.position, &error).await?;
+                // A node refuses a chunk with this status while it is still deleting an old copy.
+                if error.status() == Some(StatusCode::CONFLICT) {
+                    copies.awaits_deletion = true;
+                    self.exclude(node, NodeFailure::new(error.to_string()));
+                } else {
+                    let mut failure = suspects.blame_for(node, &error);
+                    let is_cut_off = error.status().is_none() && !error.is_stall();
+                    failure.may_have_moved = is_cut_off && client.has_several_addresses();
+                    self.exclude(node, failure);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the addresses of the chunk's nodes that this round may use, by their id.
@@ -347,14 +502,13 @@ impl<'r> Round<'r> {
         node: &str,
         address: &str,
     ) -> Result<Result<(), NodeError>, TransferError> {
-        let client = chunk.tickets.client(node);
-        let size = self.file.chunks[chunk.position].size;
-        let name = NodeClient::on_node(&self.file.chunks[chunk.position].hash.to_hex(), node);
-        let needs_receipt = chunk.targets.needs_receipt;
-
         // A node that should have the chunk reads its copy first, because that could be damaged.
-        if !needs_receipt && chunk.targets.stored.iter().any(|id| id == node) {
-            match client.confirm_sized(address, &name, size).await {
+        if chunk.needs_no_content(node) {
+            let client = chunk.tickets.client(node);
+            match client
+                .confirm_sized(address, &chunk.name_on(node), chunk.size)
+                .await
+            {
                 Ok(true) => return Ok(Ok(())),
                 Err(error @ NodeError::Unreachable { .. }) => return Ok(Err(error)),
                 Err(error) if error.retry_after().is_some() => return Ok(Err(error)),
@@ -362,34 +516,55 @@ impl<'r> Round<'r> {
                 Ok(false) | Err(NodeError::Refused { .. }) => {}
             }
         }
-        let loaded = chunk
-            .content
-            .get_or_try_init(|| self.load(chunk.position))
-            .await?;
+        self.content(chunk).await?;
+        let uplink = &self.writer.transfer.files.speeds.uplink;
+        let loads_line = chunk.size >= LARGE_CHUNK && !uplink.is_local(node, address);
+        let _line = loads_line.then(|| uplink.begin_upload());
+        Ok(self.put(chunk, node, address, &[]).await?.map(drop))
+    }
+
+    /// Uploads a chunk to a node, and asks that to forward it to some others. The errors are those of [`Self::send_copy`].
+    async fn put(
+        &self,
+        chunk: &OutgoingChunk<'r>,
+        node: &str,
+        address: &str,
+        forward_to: &[&str],
+    ) -> Result<Result<Option<OpenForwarding>, NodeError>, TransferError> {
+        let loaded = self.content(chunk).await?;
         let body = match &loaded.bytes {
             Some(bytes) => bytes.clone().into(),
             None => reqwest::Body::wrap_stream(self.file.stream(chunk.position)),
         };
-        let receipt = match client.put_body(address, &name, size, body, needs_receipt).await {
-            Ok(receipt) => receipt,
+        let client = chunk.tickets.client(node);
+        let name = chunk.name_on(node);
+        let needs_receipt = chunk.targets.needs_receipt;
+        let sending = client.put_body(address, &name, chunk.size, body, needs_receipt, forward_to);
+        let stored = match sending.await {
+            Ok(stored) => stored,
             Err(error) => return Ok(Err(error)),
         };
-        self.writer.sent.fetch_add(size, Ordering::Relaxed);
-        if let Some(receipt) = receipt {
+        self.writer.sent.fetch_add(chunk.size, Ordering::Relaxed);
+        if let Some(receipt) = stored.receipt {
             self.receipts.0.lock().insert(chunk.position, receipt);
         }
-        Ok(Ok(()))
+        Ok(Ok(stored.forwarding))
     }
 
-    async fn load(&self, position: usize) -> Result<LoadedChunk<'r>, TransferError> {
-        let size = self.file.chunks[position].size;
-        let share = self.writer.transfer.window.share(size).await?;
-        let bytes = if size <= IN_MEMORY.into() {
-            Some(self.file.bytes(position).await?)
+    /// Returns the content of a chunk. If that is not loaded, it waits for a share of the window.
+    async fn content(&self, chunk: &OutgoingChunk<'r>) -> Result<Arc<LoadedChunk<'r>>, TransferError> {
+        let mut content = chunk.content.lock().await;
+        if let Some(loaded) = &*content {
+            return Ok(Arc::clone(loaded));
+        }
+        let share = self.writer.transfer.window.share(chunk.size).await?;
+        let bytes = if chunk.size <= IN_MEMORY.into() {
+            Some(self.file.bytes(chunk.position).await?)
         } else {
             None
         };
-        Ok(LoadedChunk { share, bytes })
+        *chunk.loaded_at.lock() = Some(Instant::now());
+        Ok(Arc::clone(content.insert(Arc::new(LoadedChunk { share, bytes }))))
     }
 
     /// Fails if the local file is to blame for a node's error.
