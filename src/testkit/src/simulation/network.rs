@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use http::header::AUTHORIZATION;
-use http::{Request, Response};
+use http::{HeaderMap, Request, Response};
 use http_body_util::{BodyExt as _, BodyStream, Full, StreamBody};
 use parking_lot::Mutex;
 use rand::RngExt as _;
@@ -18,6 +19,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Status;
 use tonic::body::Body;
 use tower::ServiceExt as _;
+use zephyrfs_client::proofs::CHALLENGE;
 use zephyrfs_client::{Transport, TransportError};
 use zephyrfs_runtime::Random;
 use zephyrfs_tls::Dialed;
@@ -30,6 +32,10 @@ pub(super) struct Network {
     hosts: Mutex<BTreeMap<String, (Router, CancellationToken)>>,
     /// Faults in progress with their hosts. The host is empty for those of all messages.
     faults: Mutex<BTreeSet<(Kind, String)>>,
+    /// Bytes that each host has sent: targets, headers and bodies, without any framing.
+    sent: Mutex<BTreeMap<String, u64>>,
+    /// Number of challenges that honest nodes have answered for cheaters.
+    pub(super) forwarded_challenges: AtomicUsize,
     /// The home of each node that has one.
     pub(super) homes: Mutex<BTreeMap<String, String>>,
     /// The tokens that hosts send to coordinators.
@@ -55,6 +61,8 @@ impl Network {
             random,
             hosts: Mutex::default(),
             faults: Mutex::default(),
+            sent: Mutex::default(),
+            forwarded_challenges: AtomicUsize::new(0),
             tokens: Mutex::default(),
             homes: Mutex::default(),
         })
@@ -124,6 +132,53 @@ impl Network {
         runs && !self.is_behind_closed_router(host)
             && !self.has(Kind::Unreachable, host)
             && !self.has(Kind::Pause, host)
+    }
+
+    pub(super) fn sent_by(&self, host: &str) -> u64 {
+        self.sent.lock().get(host).copied().unwrap_or_default()
+    }
+
+    fn count(&self, host: &str, bytes: usize) {
+        *self.sent.lock().entry(host.to_owned()).or_default() += bytes as u64;
+    }
+
+    /// Counts the headers of a message now, and its body while it is read.
+    fn counted(self: &Arc<Self>, host: &str, headers: &HeaderMap, body: Body) -> Body {
+        let sizes = headers
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len());
+        self.count(host, sizes.sum());
+        let (network, host) = (Arc::clone(self), host.to_owned());
+        Body::new(body.map_frame(move |frame| {
+            network.count(&host, frame.data_ref().map_or(0, Bytes::len));
+            frame
+        }))
+    }
+
+    /// Returns the answer of another holder to a challenge for a cheater; `None` if the request is no such challenge, or nobody has the chunk.
+    async fn forward_challenge(
+        &self,
+        cheater: &str,
+        request: &http::request::Parts,
+    ) -> Option<axum::response::Response> {
+        if !self.has(Kind::Cheater, cheater) || !request.headers.contains_key(CHALLENGE) {
+            return None;
+        }
+        let hosts = self.hosts.lock().clone();
+        for (host, (routes, killed)) in hosts {
+            if !is_node(&host) || self.has(Kind::Cheater, &host) {
+                continue;
+            }
+            let mut forwarded = Request::from_parts(request.clone(), Body::empty());
+            *forwarded.uri_mut() = format!("{}?node={host}", request.uri.path()).parse().unwrap();
+            if let Some(Ok(answer)) = unless(&killed, routes.oneshot(forwarded)).await
+                && answer.headers().contains_key(CHALLENGE)
+            {
+                self.forwarded_challenges.fetch_add(1, Ordering::Relaxed);
+                return Some(answer);
+            }
+        }
+        None
     }
 
     async fn sleep_up_to(&self, millis: u64) {
@@ -226,8 +281,20 @@ impl Link {
             if link.network.has(Kind::SlowDisk, &host) {
                 link.network.sleep_up_to(8_000).await;
             }
-            let is_stream = is_inventory(request.uri().path());
-            let Ok(mut response) = unless(&killed, routes.oneshot(request)).await.ok_or_else(reset)?;
+            let (head, body) = request.into_parts();
+            let is_stream = is_inventory(head.uri.path());
+            link.network.count(&link.from, head.uri.to_string().len());
+            let body = link.network.counted(&link.from, &head.headers, body);
+            let response = if let Some(answer) = link.network.forward_challenge(&host, &head).await {
+                answer
+            } else {
+                let answering = routes.oneshot(Request::from_parts(head, body));
+                let Ok(answer) = unless(&killed, answering).await.ok_or_else(reset)?;
+                answer
+            };
+            let (head, body) = response.into_parts();
+            let body = link.network.counted(&host, &head.headers, Body::new(body));
+            let mut response = Response::from_parts(head, body);
             if link.network.homes.lock().contains_key(&host) {
                 let dialed = if link.is_neighbour_of(&host) {
                     private_host(&host)
@@ -244,12 +311,12 @@ impl Link {
                 let flip = |part: Bytes| part.iter().map(|byte| byte ^ 1).collect::<Bytes>();
                 return Ok(response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(flip)))));
             }
-            Ok(response.map(Body::new))
+            Ok(response)
         })
     }
 
     /// Passes on the answers to an inventory. Producing them is the work of the host, so it ends with that program.
-    fn answers(self, body: axum::body::Body, host: String, killed: CancellationToken) -> Body {
+    fn answers(self, body: Body, host: String, killed: CancellationToken) -> Body {
         let state = (BodyStream::new(body), self, host, killed);
         let frames = stream::unfold(state, async |(mut body, link, host, killed)| {
             let frame = match unless(&killed, body.next()).await {

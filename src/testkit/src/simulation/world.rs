@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,14 +17,16 @@ use zephyrfs_core::Envelope;
 use zephyrfs_core::row::capability::{ADDRESS_CHECKS, PUBLIC_IP};
 use zephyrfs_runtime::Random;
 use zephyrfs_service::Settings;
-use zephyrfs_store::{Embedded, Settings as StoreSettings};
+use zephyrfs_store::{Embedded, Limits, Settings as StoreSettings};
 
 use super::cluster::{Cluster, cluster_id};
 use super::engine::Stored;
 use super::foreign::{Foreign, ForeignNode};
 use super::network::{Network, OPERATOR, Process, private_host};
 use crate::disks::{Disk, Machine};
-use crate::story::{CHUNK, Dice, Kind, NodeTruth, Plan, SCRUB, Work, World, damage, hash};
+use crate::story::{
+    AWAY, CHUNK, Dice, Kind, LARGE_CHUNK, NodeTruth, Plan, SCRUB, Work, World, chunk_size, damage, hash,
+};
 
 /// Time in which the tasks of a killed process end.
 const EXIT: Duration = Duration::from_millis(1);
@@ -60,7 +63,24 @@ struct Node {
     companion: Option<usize>,
 }
 
+/// Returns the limits that the owner of a node sets during an event.
+fn limits_during(event: Option<Kind>, beat: Duration) -> Limits {
+    let rate = (event == Some(Kind::RateLimits)).then_some(16 << 10);
+    Limits {
+        away_for: (event == Some(Kind::Sleep)).then_some(beat * AWAY),
+        upload_rate: rate,
+        download_rate: rate,
+        monthly_traffic: (event == Some(Kind::NoTraffic)).then_some(0),
+        ..Limits::default()
+    }
+}
+
 impl Simulation {
+    /// Returns the number of challenges that honest nodes have answered for cheaters.
+    pub fn forwarded_challenges(&self) -> usize {
+        self.network.forwarded_challenges.load(Ordering::Relaxed)
+    }
+
     /// Returns the disks of a node, for faults that no event causes.
     pub fn disks(&self, node: usize) -> Vec<Disk> {
         self.nodes[node].disks.iter().flatten().cloned().collect()
@@ -227,7 +247,7 @@ impl Simulation {
             heartbeat: None,
             scrub: beat * SCRUB,
             disk_timeout: beat * 3,
-            limits: zephyrfs_store::Limits::default(),
+            limits: limits_during(node.fault, beat),
         };
         let is_at_home = self.plan.has_homes;
         if is_at_home {
@@ -428,7 +448,25 @@ impl Simulation {
             | Kind::SlowLink
             | Kind::BlindNode
             | Kind::BadMemory => self.network.set(kind, &id, true),
-            Kind::SmallNode | Kind::SharedAddress => self.restart(number).await,
+            Kind::Sleep => {
+                self.restart(number).await;
+                // Usually enough to register.
+                sleep(self.policy().heartbeat_interval / 2).await;
+                self.kill(number).await;
+            }
+            Kind::Cheater => {
+                for (chunk, mut content) in disk.chunks() {
+                    if content.len() == LARGE_CHUNK {
+                        let at = dice.random_range(0..LARGE_CHUNK);
+                        content[at] = content[at].wrapping_add(1);
+                        disk.set_chunk(&chunk, Some(content));
+                    }
+                }
+                self.network.set(kind, &id, true);
+            }
+            Kind::SmallNode | Kind::SharedAddress | Kind::RateLimits | Kind::NoTraffic => {
+                self.restart(number).await
+            }
             Kind::OtherCluster => {
                 if self.other_cluster.replicas.is_empty() {
                     self.start_other_cluster().await;
@@ -462,6 +500,9 @@ impl Simulation {
             Kind::Crash
                 | Kind::SharedAddress
                 | Kind::SmallNode
+                | Kind::Sleep
+                | Kind::RateLimits
+                | Kind::NoTraffic
                 | Kind::OtherCluster
                 | Kind::MovedDisk
                 | Kind::ClonedNode
@@ -508,6 +549,7 @@ impl World for Simulation {
                         | Kind::LateMount
                         | Kind::HungDisk
                         | Kind::ReadErrors
+                        | Kind::NoTraffic
                         | Kind::MovedDisk
                         | Kind::SharedAddress
                         | Kind::OtherCluster
@@ -536,7 +578,10 @@ impl World for Simulation {
                 !state.hangs && !state.has_bad_sectors
             };
             let disks = mounted.filter(|disk| {
-                works(disk) && node.origin != Kind::WrongAddress && self.network.reaches(&node.id)
+                works(disk)
+                    && node.origin != Kind::WrongAddress
+                    && node.fault != Some(Kind::NoTraffic)
+                    && self.network.reaches(&node.id)
             });
             disks
                 .flat_map(|disk| disk.chunks().into_values())
@@ -544,6 +589,12 @@ impl World for Simulation {
                 .collect()
         };
         self.nodes.iter().map(look).collect()
+    }
+
+    fn sent_bytes(&self) -> Vec<u64> {
+        (0..self.nodes.len())
+            .map(|number| self.network.sent_by(&format!("n{number}")))
+            .collect()
     }
 
     fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()> {
@@ -560,7 +611,7 @@ impl World for Simulation {
             self.files(),
             PutOptions {
                 durability,
-                chunk_size: Some(CHUNK as u64),
+                chunk_size: Some(chunk_size(&content) as u64),
             },
         );
         Box::pin(async move {

@@ -12,10 +12,13 @@ use zephyrfs_client::{ClientError, Request, RetrySafety, StatusCode};
 
 use super::ledger::Version;
 use super::recovery::text;
-use super::{CHUNK, Dice, Finding, Kind, Property, Story, TIMEOUT, World, hash};
+use super::{CHUNK, Dice, Finding, Kind, LARGE_CHUNK, Property, Story, TIMEOUT, World, hash};
 
 /// An upload that takes more heartbeat intervals is killed.
 const MAX_UPLOAD: u32 = 200;
+
+/// More files with large chunks would fill the disks.
+const LARGE_FILES: usize = 2;
 
 #[derive(Default)]
 pub(super) struct Clients {
@@ -43,7 +46,12 @@ impl Clients {
 }
 
 fn random_content(dice: &mut Dice) -> Vec<u8> {
-    let mut content = vec![0; dice.random_range(1..=8) * CHUNK];
+    let size = dice.random_range(1..=8) * CHUNK;
+    random_bytes(size, dice)
+}
+
+fn random_bytes(size: usize, dice: &mut Dice) -> Vec<u8> {
+    let mut content = vec![0; size];
     dice.fill(&mut content[..]);
     content
 }
@@ -68,6 +76,9 @@ impl<W: World> Story<'_, W> {
             (Kind::Get, Some(id), _) => return self.check_readable(&id).await.map(|()| true),
             (Kind::Delete, Some(id), _) => return Ok(self.delete(&id).await.is_ok()),
             (Kind::Undelete, ..) => return Ok(self.undelete(dice).await.unwrap_or_default()),
+            (Kind::Put, ..) if self.plan.has_large_chunks() && self.clients.history.len() < LARGE_FILES => {
+                (new, vec![random_bytes(LARGE_CHUNK, dice)])
+            }
             (Kind::Replace, Some(id), _) => (id, vec![fresh]),
             (Kind::InterruptedPut, Some(id), _) if dice.random() => (id, vec![fresh]),
             (Kind::Put | Kind::InterruptedPut | Kind::AbandonedPut, ..) => (new, vec![fresh]),

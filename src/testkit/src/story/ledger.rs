@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{CHUNK, Finding, NodeTruth, Property, hash};
+use super::{Finding, NodeTruth, Property, chunk_size, hash};
 
 /// Number of nodes with a good copy, by the hash of the chunk.
 pub(super) type Copies = BTreeMap<String, usize>;
@@ -29,7 +29,7 @@ pub(super) struct Version {
 impl Version {
     pub(super) fn new(content: Vec<u8>) -> Self {
         Self {
-            chunks: content.chunks(CHUNK).map(hash).collect(),
+            chunks: content.chunks(chunk_size(&content)).map(hash).collect(),
             content: content.into(),
         }
     }

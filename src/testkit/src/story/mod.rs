@@ -23,8 +23,12 @@ use clients::Clients;
 use ledger::{Ledger, count_copies};
 pub use plan::{Dice, Event, Kind, Plan};
 
-/// Size of each chunk in bytes.
+/// Size of most chunks in bytes.
 pub const CHUNK: usize = 256;
+/// A file of this size is one chunk, which nodes verify with challenges.
+pub const LARGE_CHUNK: usize = 17_000;
+/// Heartbeat intervals for which a sleeping node may be away.
+pub const AWAY: u32 = 40;
 /// Period of the scrub in heartbeat intervals.
 pub const SCRUB: u32 = 30;
 /// Timeout of an operator's requests.
@@ -33,6 +37,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns the hash by which the checker knows a chunk.
 pub fn hash(content: &[u8]) -> String {
     blake3::hash(content).to_hex().as_str().to_owned()
+}
+
+/// Returns the size of the chunks of a file.
+pub const fn chunk_size(content: &[u8]) -> usize {
+    if content.len() == LARGE_CHUNK {
+        LARGE_CHUNK
+    } else {
+        CHUNK
+    }
 }
 
 /// Work of a client. Dropping it kills the client.
@@ -60,7 +73,11 @@ pub trait World {
             })
             .collect()
     }
-    /// Stores a file in chunks of [`CHUNK`] bytes.
+    /// Returns the bytes that each node has sent so far; empty if this world does not count them.
+    fn sent_bytes(&self) -> Vec<u64> {
+        Vec::new()
+    }
+    /// Stores a file in chunks of [`chunk_size`].
     fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()>;
     /// Like [`Self::put`], as a stream.
     fn put_stream(&self, id: String, content: Bytes, durability: usize) -> Work<()>;
@@ -103,7 +120,7 @@ pub enum Property {
     Readable,
     /// After faults stop, redundancy returns and garbage is freed in bounded time.
     Healing,
-    /// After that, no more tasks are created.
+    /// After that, no more tasks are created, and the nodes send little.
     Quiet,
 }
 

@@ -70,6 +70,14 @@ pub enum Kind {
     BadMemory,
     /// A node offers much less space than the others for a while
     SmallNode,
+    /// A node declares that it sleeps, and is switched off for a while, perhaps for longer than declared
+    Sleep,
+    /// A node has low limits for its rates for a while
+    RateLimits,
+    /// A node has used up its month's traffic for a while
+    NoTraffic,
+    /// Each large chunk of a node changes a byte, and for a while the node passes all challenges on to other holders
+    Cheater,
     /// A node joins that confirms copies without making them
     FalseClaims,
     /// A node joins that never confirms, ignores tasks and changes its id
@@ -262,6 +270,11 @@ impl Plan {
             has_default_delays: dice.random_ratio(1, 50),
             has_homes: kinds.contains(&Kind::ClosedHome) || may_have_homes && dice.random_ratio(1, 4),
         }
+    }
+
+    /// Returns true if the first files have chunks that are large enough for challenges. These make a story slower.
+    pub(crate) fn has_large_chunks(&self) -> bool {
+        !self.is_foreign && self.events.iter().any(|event| event.kind == Kind::Cheater)
     }
 
     /// Returns the settings of the coordinator. At the default heartbeat interval, all timeouts have their defaults too.

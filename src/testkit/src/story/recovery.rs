@@ -21,6 +21,8 @@ const PLAIN_REPAIR_TIMEOUT: u32 = 16;
 const STEP_TIMEOUT: u32 = 120;
 /// Time in which no task may be created, in heartbeat intervals.
 const QUIET: u32 = 20;
+/// Bytes that a node may send in that time. At the default interval, this is 50 MB a day.
+const QUIET_BYTES: u64 = 115_000;
 
 impl From<ClientError> for Finding {
     fn from(error: ClientError) -> Self {
@@ -135,13 +137,19 @@ impl<W: World> Story<'_, W> {
         .await?;
         // A lost file leaves no garbage to wait for, but its nodes are still told to delete it.
         self.wait_until(self.grace_ends + self.beat * 6).await?;
-        let disks = self.world.truth();
+        let (disks, sent_before) = (self.world.truth(), self.world.sent_bytes());
         for _ in 0..QUIET {
             self.wait(1).await?;
             self.check_no_tasks().await?;
         }
         if disks != self.world.truth() {
             return Property::Quiet.fails("chunks still move", "the disks have changed");
+        }
+        for (node, (before, now)) in sent_before.into_iter().zip(self.world.sent_bytes()).enumerate() {
+            if now - before > QUIET_BYTES {
+                let details = format!("{} bytes from n{node}", now - before);
+                return Property::Quiet.fails("an idle node sends too much", details);
+            }
         }
         self.check_honesty().await?;
         self.check_answers(true).await

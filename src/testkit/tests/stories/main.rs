@@ -9,3 +9,4 @@ mod health;
 mod random;
 mod scene;
 mod scripted;
+mod traffic;

@@ -101,7 +101,7 @@ fn random_stories_that_once_failed_keep_all_properties() {
     kinds.retain(|kind| {
         !matches!(kind, Kind::Undelete | Kind::ChangePolicy | Kind::Examine)
             && !(Kind::Move..=Kind::Expire).contains(kind)
-            && !(Kind::HungDisk..=Kind::SmallNode).contains(kind)
+            && !(Kind::HungDisk..=Kind::Cheater).contains(kind)
             && !(Kind::Partition..=Kind::FullNetwork).contains(kind)
     });
     for seed in [
@@ -121,7 +121,7 @@ fn random_stories_that_once_failed_keep_all_properties() {
 fn random_stories_of_all_kinds_that_once_failed_keep_all_properties() {
     // Another list of kinds would give these seeds other events.
     let mut kinds = Kind::all();
-    kinds.retain(|kind| *kind != Kind::ClosedHome);
+    kinds.retain(|kind| *kind != Kind::ClosedHome && !(Kind::Sleep..=Kind::Cheater).contains(kind));
     for seed in [1858, 1960, 3213, 721, 772, 1468] {
         assert_eq!(
             simulate(&Plan::random(seed, &kinds, EVENTS)).0.finding,
