@@ -12,6 +12,8 @@ use zephyrfs_server::help_files::HelpFiles;
 use zephyrfs_server::logging::{LogFormat, LogLevel};
 use zephyrfs_tls::CredentialArgs;
 
+use crate::control::OwnerCommand;
+
 /// Lowest limit on a rate, in bytes per second. Below it, a few transfers at once look stalled to their clients.
 const MIN_RATE: u64 = 32_000;
 
@@ -72,6 +74,9 @@ pub(crate) struct Args {
     /// Time for which this machine may be off or asleep before its chunks are copied elsewhere, such as 16h or 3d
     #[arg(long, env = "STORE_AWAY_FOR", value_name = "TIME", value_parser = duration)]
     pub(crate) away_for: Option<Duration>,
+    /// Port of the page that shows the node's state on 127.0.0.1; if it is in use, the node takes a free one
+    #[arg(long, env = "STORE_PAGE_PORT", value_name = "PORT", default_value_t = 9780)]
+    pub(crate) page_port: u16,
     /// Maximum time between two heartbeats [default: the coordinator's interval]
     #[arg(long, env = "STORE_HEARTBEAT", value_name = "TIME", value_parser = duration)]
     pub(crate) heartbeat: Option<Duration>,
@@ -108,6 +113,8 @@ pub(crate) enum Access {
 pub(crate) enum Request {
     /// Run the storage node.
     Run(Box<Args>),
+    /// Call the node that runs on this machine.
+    Owner(OwnerCommand),
     /// Generate help for other programs.
     Help(HelpFiles),
 }
@@ -121,7 +128,12 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Req
         .try_get_matches_from(arguments)
         .map_err(name_variable)
         .map_err(hide_invitation)?;
-    if matches.subcommand_name().is_some() {
+    if matches
+        .subcommand_name()
+        .is_some_and(OwnerCommand::has_subcommand)
+    {
+        OwnerCommand::from_arg_matches(&matches).map(Request::Owner)
+    } else if matches.subcommand_name().is_some() {
         HelpFiles::from_arg_matches(&matches).map(Request::Help)
     } else {
         Args::from_arg_matches(&matches).map(|args| Request::Run(Box::new(args)))
@@ -157,11 +169,11 @@ fn name_variable(mut error: clap::Error) -> clap::Error {
 
 /// Returns the definition of the command line.
 pub(crate) fn command() -> Command {
-    let help = HelpFiles::augment_subcommands(Command::new("store"));
+    let others = HelpFiles::augment_subcommands(OwnerCommand::augment_subcommands(Command::new("store")));
     // Subcommands do not inherit the credentials, because they need none.
     let options = Args::command().mut_args(|arg| arg.global(false));
     options
-        .subcommands(help.get_subcommands().cloned())
+        .subcommands(others.get_subcommands().cloned())
         .args_conflicts_with_subcommands(true)
         .subcommand_negates_reqs(true)
 }
@@ -220,7 +232,7 @@ fn rate(text: &str) -> Result<u64, String> {
     }
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     match zephyrfs_runtime::duration::parse(text) {
         Some(Duration::ZERO) => Err("must be more than zero".to_owned()),
         Some(duration) => Ok(duration),
@@ -260,8 +272,14 @@ mod tests {
         assert!(matches!(node, Request::Run(_)), "{node:?}");
         let help = request("store completions bash").unwrap();
         assert!(matches!(help, Request::Help(_)), "{help:?}");
+        let pause = request("store pause --for 2h --data /a").unwrap();
+        assert!(matches!(pause, Request::Owner(_)), "{pause:?}");
+        let named_like_a_command = request("store --coordinator http://x:1 --data status").unwrap();
+        assert!(matches!(named_like_a_command, Request::Run(_)));
         for wrong in [
             "store",
+            "store pause --data /a",
+            "store leave --cancel --no-wait --data /a",
             "store --data /a",
             "store --data /a completions bash",
             "store completions",

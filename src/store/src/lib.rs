@@ -2,13 +2,14 @@
 //!
 //! `disk` stores chunks durably and checks them, `node` knows what a storage node has to do, and `api` serves clients and other
 //! nodes. `follow` keeps up with the replicas, and keeps their backups. `reach` finds the addresses of a joined node.
-//! `program` starts and stops them.
+//! `traffic` enforces the limits of the node's owner, and `control` has the owner's page and commands. `program` starts and stops them.
 //!
 //! Internal: any release may change this crate.
 
 mod api;
 mod args;
 mod chunk_id;
+mod control;
 mod disk;
 mod disks;
 mod error;
@@ -21,6 +22,7 @@ mod program;
 mod reach;
 #[cfg(test)]
 mod tests;
+mod traffic;
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -43,7 +45,7 @@ pub use error::Error;
 use error::StartError;
 pub use limits::Limits;
 use metrics::Metrics;
-use node::{Node, Profile, Registration, keep_up, take_part};
+use node::{Node, Profile, Registration, account, keep_up, take_part};
 pub use program::main;
 
 const USER_AGENT: &str = concat!("store/", env!("CARGO_PKG_VERSION"));
@@ -147,7 +149,7 @@ fn assemble(
     links: SharedLinks,
     random: Random,
     access: Access,
-    reports_load: bool,
+    is_real_machine: bool,
 ) -> Result<NodeParts, StartError> {
     let disks = Disks::open(
         files,
@@ -157,7 +159,7 @@ fn assemble(
         settings.disk_timeout,
         random,
     )?;
-    let (node, confirming) = Node::new(disks, links, Metrics::new()?);
+    let (node, confirming) = Node::new(disks, links, Metrics::new()?, settings.limits);
     let mut capabilities = settings.capabilities;
     capabilities.extend(settings.limits.capabilities());
     let (changes, profile) = watch::channel(Profile {
@@ -167,16 +169,17 @@ fn assemble(
     let registration = Registration {
         profile,
         heartbeat: settings.heartbeat,
-        reports_load,
+        reports_load: is_real_machine,
     };
     let app = api::router(Arc::clone(&node), Gate::new(access, Arc::clone(&node)));
+    let app = traffic::limit_requests(app, Arc::clone(&node));
     let assembled = Arc::clone(&node);
     let working = async move {
-        let Err(error) = beside(
-            Box::pin(take_part(Arc::clone(&node), registration)),
-            keep_up(&node, settings.scrub),
-        )
-        .await;
+        let upkeep = beside(
+            Box::pin(keep_up(&node, settings.scrub)),
+            Box::pin(account(&node, is_real_machine)),
+        );
+        let Err(error) = beside(Box::pin(take_part(Arc::clone(&node), registration)), upkeep).await;
         error.into()
     };
     Ok(NodeParts {

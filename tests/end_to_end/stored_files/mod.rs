@@ -10,6 +10,7 @@ mod encryption;
 mod file_systems;
 mod history;
 mod nodes;
+mod owners;
 mod partial_history;
 mod partial_reads;
 mod protection;

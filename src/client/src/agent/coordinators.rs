@@ -16,6 +16,7 @@ use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceC
 use zephyrfs_runtime::Throttle;
 use zephyrfs_tls::{ACK_TIMEOUT, Connector, Credentials, TlsError, Token};
 
+use super::call_meter::{CallMeter, CallTraffic};
 use super::port_check::PortCheck;
 use crate::{Cause, Transport};
 
@@ -47,6 +48,7 @@ pub struct Coordinators {
     token: Option<Token>,
     /// Position of the one that answered last.
     preferred: AtomicUsize,
+    meter: CallMeter,
 }
 
 impl Coordinators {
@@ -61,6 +63,7 @@ impl Coordinators {
         uris.iter()
             .filter_map(Uri::host)
             .for_each(zephyrfs_tls::dns::keep_current);
+        let meter = CallMeter::default();
         let clients = uris.iter().map(|uri| {
             let endpoint = Endpoint::from(uri.clone())
                 .http2_keep_alive_interval(ATTEMPT_TIMEOUT)
@@ -77,10 +80,14 @@ impl Coordinators {
                 .with_ack_timeout(Some(ACK_TIMEOUT));
             let channel = endpoint.connect_with_connector_lazy(connector);
             let port = Arc::new(PortCheck::new(uri.clone()));
+            let meter = meter.clone();
             let send = move |request: http::Request<Body>| {
-                let response = channel.clone().oneshot(request);
-                let port = Arc::clone(&port);
-                async move { port.explain(response.await).await }
+                let response = channel.clone().oneshot(meter.request(request));
+                let (port, meter) = (Arc::clone(&port), meter.clone());
+                async move {
+                    let response = port.explain(response.await).await;
+                    response.map(|response| meter.response(response))
+                }
             };
             GrpcClient::new(BoxCloneSyncService::new(service_fn(send)))
         });
@@ -89,13 +96,17 @@ impl Coordinators {
             token: credentials.token.clone(),
             uris: uris.to_vec(),
             preferred: AtomicUsize::new(0),
+            meter,
         })
     }
 
     /// Sends all requests through `transport` instead of the network.
     pub(super) fn over(uris: &[Uri], transport: &Arc<dyn Transport>) -> Self {
         let transport = Arc::clone(transport);
-        let service = service_fn(move |request| transport.send(request));
+        let meter = CallMeter::default();
+        let (requests, responses) = (meter.clone(), meter.clone());
+        let service = service_fn(move |request| transport.send(requests.request(request)))
+            .map_response(move |response| responses.response(response));
         let service =
             BoxCloneSyncService::new(service.map_err(|error| Status::unavailable(error.to_string())));
         Self {
@@ -106,7 +117,14 @@ impl Coordinators {
             token: None,
             uris: uris.to_vec(),
             preferred: AtomicUsize::new(0),
+            meter,
         }
+    }
+
+    /// Returns the traffic since the last call of this method.
+    #[doc(hidden)]
+    pub fn take_traffic(&self) -> CallTraffic {
+        self.meter.take()
     }
 
     /// Sends a message, which must have the same effect if it is repeated.

@@ -3,6 +3,7 @@
 //! [`Agent`] decides when a [`Node`] registers, sends heartbeats and executes tasks. It holds no connections, so one process
 //! can run many. A node with real [`Storage`] also uses [`Coordinators`], [`Confirmations`] and [`send_inventories`].
 
+mod call_meter;
 mod confirmations;
 mod coordinators;
 mod inventory;
@@ -22,6 +23,7 @@ use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep};
 use zephyrfs_proto::task::Task;
 
+pub use call_meter::CallTraffic;
 pub use confirmations::{Confirmations, Unconfirmed};
 pub use coordinators::{Coordinators, GrpcClient, until_accepted};
 pub use inventory::{Storage, send_inventories};

@@ -29,6 +29,10 @@ pub(super) struct StopTokens {
     pub(super) immediate: CancellationToken,
 }
 
+/// Extension of a request whose connection has not come through a relay.
+#[derive(Debug, Clone, Copy)]
+pub struct Direct;
+
 /// Serves one connection until the client closes it or `stop` ends it.
 /// `slot_needed` wakes it after it has been idle for a while if another client waits.
 pub(super) async fn serve(
@@ -44,6 +48,7 @@ pub(super) async fn serve(
         tracing::debug!(listener = options.name, %error, "Connection closed before it was served");
         return;
     }
+    let is_direct = stream.peer_addr().is_ok_and(|peer| peer == client);
     let stream = options.tls.accept_from(stream, Some(client));
     let client = stream.client();
     let mut stream = TimeoutStream::new(stream);
@@ -59,6 +64,9 @@ pub(super) async fn serve(
     // Requests carry what is known about their client.
     let app = MapRequest::new(app, move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(client.clone());
+        if is_direct {
+            request.extensions_mut().insert(Direct);
+        }
         request
     });
     let connection = http1::Builder::new()

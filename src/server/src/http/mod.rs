@@ -12,6 +12,7 @@ mod serve;
 mod slots;
 mod unread_body;
 
+pub use connection::Direct;
 pub use hosts::{AllowedHosts, ForeignHost};
 pub use options::ServerOptions;
 pub use serve::{serve, serve_with_relays};

@@ -64,7 +64,9 @@ impl From<Denied> for ApiError {
 impl From<ChunkError> for ApiError {
     fn from(error: ChunkError) -> Self {
         let status = match &error {
-            ChunkError::Disk(DiskError::Full | DiskError::Limit) => StatusCode::INSUFFICIENT_STORAGE,
+            ChunkError::Disk(DiskError::Full | DiskError::Limit) | ChunkError::Traffic(_) => {
+                StatusCode::INSUFFICIENT_STORAGE
+            }
             ChunkError::Disk(DiskError::WrongContent { .. }) | ChunkError::Incomplete(_) => {
                 StatusCode::BAD_REQUEST
             }

@@ -12,6 +12,7 @@ mod file_system;
 mod identity;
 mod incoming;
 mod mount;
+mod notes;
 mod pools;
 mod reader;
 mod totals;

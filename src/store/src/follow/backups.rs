@@ -13,6 +13,7 @@ use zephyrfs_proto::following::BackupLabel;
 use super::shelf::{NewBackup, Shelf};
 use super::{FollowError, usable_roots};
 use crate::node::Node;
+use crate::traffic::Allowance;
 
 /// The pause after a failed download doubles between these, because each attempt may use much of a metered line.
 const FIRST_RETRY: Duration = Duration::from_secs(5);
@@ -45,7 +46,9 @@ impl Backups {
 
     /// Returns true if the node would fetch a backup now.
     pub(super) fn is_idle(&self) -> bool {
-        self.accepted.borrow().is_none() && Instant::now() >= *self.paused_until.lock()
+        self.node.traffic().allowance() != Allowance::Exhausted
+            && self.accepted.borrow().is_none()
+            && Instant::now() >= *self.paused_until.lock()
     }
 
     /// Starts to fetch a backup, if the node is idle.
@@ -107,6 +110,8 @@ impl Backups {
             .await??;
         let mut offset = 0;
         while offset < label.bytes {
+            self.node.count_calls();
+            self.node.traffic().wait_for_download().await;
             let request = wire::FetchBackupRequest {
                 backup: label.to_string(),
                 offset,

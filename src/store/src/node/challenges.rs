@@ -13,7 +13,7 @@ use super::verification::check_content;
 use crate::chunk_id::ChunkId;
 
 /// A challenge moves one leaf, so it saves nothing on a chunk of up to this size.
-const MAX_DOWNLOADED: u64 = 16 << 10;
+pub(crate) const MAX_DOWNLOADED: u64 = 16 << 10;
 
 /// The question for all holders of a chunk.
 pub(super) struct Examination {
@@ -49,13 +49,15 @@ impl Examination {
     /// Like [`check_content`], for the copy on a node.
     pub(super) async fn put_to(
         &self,
+        node: &Node,
         nodes: &NodeClient,
         source: &Source,
     ) -> Result<Option<String>, NodeError> {
         let chunk = NodeClient::on_node(&self.id.to_string(), &source.node_id);
-        let mut download = nodes
+        let download = nodes
             .challenge(&source.address, &chunk, self.challenge, &self.sample)
             .await?;
+        let mut download = node.traffic.meter(download, &source.address);
         // An older node knows no challenges.
         if !download.is_proven() {
             return check_content(download, self.id).await;

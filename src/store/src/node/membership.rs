@@ -20,9 +20,10 @@ use zephyrfs_runtime::panics::{blocking, supervise};
 
 use super::system::{cpu_usage, memory_usage};
 use super::tasks::Tasks;
-use super::{ChunkError, DEFAULT_HEARTBEAT, Node};
+use super::{ChunkError, DEFAULT_HEARTBEAT, Node, accounting};
 use crate::disk::Mounts;
 use crate::disks::DiskUsage;
+use crate::traffic::Allowance;
 
 /// Maximum time that the first registration waits until the chunks are counted. Large disks take minutes.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -87,6 +88,7 @@ struct Offer {
     capacity: u64,
     mounts: Mounts,
     disk_fault: Option<DiskFault>,
+    allowance: Allowance,
     /// Number of offers so far.
     number: u64,
 }
@@ -149,6 +151,8 @@ async fn prepare(node: &Node, capacity: u64) -> Session {
     if let Ok(Some(seen)) = node.on_disks(move |disks| disks.seen(&cluster)).await {
         node.process.recall(seen);
     }
+    // Otherwise a node without traffic left would register as one that serves reads. A later success is registered too.
+    let _is_restored = timeout(COUNT_TIMEOUT, accounting::restore(node)).await;
     let counting = node.on_disks(|disks| {
         disks
             .directories()
@@ -233,6 +237,9 @@ impl Member {
                 .disk_fault
                 .map(|fault| (capability::DISK_FAULT.to_owned(), fault.as_str().to_owned())),
         );
+        if let Some(value) = offer.allowance.capability() {
+            capabilities.insert(capability::TRAFFIC.to_owned(), value.to_owned());
+        }
         if !cluster_id.is_empty() {
             capabilities.insert(capability::CLUSTER_ID.to_owned(), cluster_id.to_owned());
         }
@@ -299,6 +306,7 @@ impl agent::Node for Member {
         offer.profile = self.registration.profile.borrow().clone();
         offer.number = self.offers.fetch_add(1, Ordering::Relaxed);
         offer.disk_fault = self.node.disks.fault();
+        offer.allowance = self.node.traffic.allowance();
         self.node.is_listing.store(true, Ordering::Relaxed);
         session.cluster_id = until_accepted(|| self.send_offer(&session.offer, &session.cluster_id)).await;
         let has_fault = session.offer.disk_fault.is_some();
@@ -319,6 +327,7 @@ impl agent::Node for Member {
             () = supervise("inventories", send) => {}
             // Clients cannot wait for the next heartbeat.
             Ok(()) = profile.wait_for(|profile| profile.addresses != registered).map_ok(drop) => {}
+            () = node.traffic.allowance_changed(node.traffic.allowance()) => {}
         }
     }
 
@@ -328,6 +337,7 @@ impl agent::Node for Member {
         if node.disks.mounts() != offer.mounts
             || *self.registration.profile.borrow() != offer.profile
             || node.disks.fault() != offer.disk_fault
+            || node.traffic.allowance() != offer.allowance
             || (is_settled && usage.is_some_and(|usage| differs(usage.capacity, offer.capacity)))
         {
             return Heartbeat::MustRegister;
@@ -335,9 +345,11 @@ impl agent::Node for Member {
         if node.disks.take_news() {
             node.needs_inventory.notify_one();
         }
+        // An older coordinator knows nothing about traffic, but sends no chunks to a full node.
+        let looks_full = offer.allowance != Allowance::Available && node.has_old_coordinator();
         let stats = usage.map(|usage| wire::NodeStats {
             storage_used: signed(usage.used),
-            storage_available: signed(usage.available),
+            storage_available: if looks_full { 0 } else { signed(usage.available) },
             chunks_stored: signed(usage.chunks),
             bandwidth_up: 0,
             bandwidth_down: 0,

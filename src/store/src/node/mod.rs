@@ -1,7 +1,9 @@
 //! What the node does with chunks, for clients as well as for the coordinator.
 
+mod accounting;
 mod challenges;
 mod membership;
+mod reserve;
 mod system;
 mod tasks;
 mod upkeep;
@@ -26,11 +28,15 @@ use zephyrfs_proto::task::Source;
 use zephyrfs_runtime::direct::Block;
 use zephyrfs_runtime::panics::{self, Panicked};
 
+use crate::Limits;
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, DiskError, Finding};
 use crate::disks::{Disks, NewChunk, ReceivedChunk};
 use crate::metrics::Metrics;
+use crate::traffic::{OutOfTraffic, Traffic};
 
+pub(crate) use accounting::{account, close_account};
+pub(crate) use challenges::MAX_DOWNLOADED;
 pub(crate) use membership::{News, Profile, Registration, announce_stop, take_part};
 pub(crate) use upkeep::keep_up;
 
@@ -51,6 +57,9 @@ pub(crate) struct Node {
     process: Arc<Process>,
     locks: ChunkLocks,
     metrics: Metrics,
+    traffic: Arc<Traffic>,
+    is_traffic_restored: accounting::IsRestored,
+    lookups: reserve::Lookups,
     /// Chunks that could not be read, and were not examined yet.
     suspects: watch::Sender<BTreeSet<ChunkId>>,
     /// Suspects for which the coordinator has another size.
@@ -97,6 +106,9 @@ pub(crate) enum ChunkError {
     /// The other nodes served this node's file, through a link or a shared file system.
     #[error("no other node has a copy of its own")]
     LastCopy,
+    /// The owner's limit forbids it.
+    #[error(transparent)]
+    Traffic(#[from] OutOfTraffic),
     /// The task is too old.
     #[error("the task has expired")]
     Expired,
@@ -111,6 +123,7 @@ impl Node {
         disks: Arc<Disks>,
         links: SharedLinks,
         metrics: Metrics,
+        limits: Limits,
     ) -> (Arc<Self>, impl Future<Output = ()>) {
         let named = Arc::clone(&disks);
         let node_id = move || named.node_id().unwrap_or_default().to_owned();
@@ -121,6 +134,9 @@ impl Node {
             process,
             confirmations,
             locks: ChunkLocks::default(),
+            traffic: Traffic::new(limits),
+            is_traffic_restored: accounting::IsRestored::default(),
+            lookups: reserve::Lookups::default(),
             suspects: watch::Sender::default(),
             wrong_sizes: parking_lot::Mutex::default(),
             damage: watch::Sender::default(),
@@ -167,6 +183,16 @@ impl Node {
 
     pub(crate) fn disks(&self) -> &Disks {
         &self.disks
+    }
+
+    pub(crate) const fn traffic(&self) -> &Arc<Traffic> {
+        &self.traffic
+    }
+
+    /// Returns true if the last heartbeat was accepted by a cluster that does not use the features of 0.19.
+    pub(crate) fn has_old_coordinator(&self) -> bool {
+        let news = self.news.borrow();
+        news.registration > 0 && news.directory.is_none()
     }
 
     pub(crate) const fn metrics(&self) -> &Metrics {
@@ -537,7 +563,12 @@ mod tests {
         let disks = start(&machine);
         let prefix = store(&disks, b"hello").prefix();
         let links = Links::over(&[Uri::from_static("http://coordinator")], Arc::new(NoNetwork)).unwrap();
-        let (node, _confirming) = Node::new(disks, SharedLinks::new(links), Metrics::new().unwrap());
+        let (node, _confirming) = Node::new(
+            disks,
+            SharedLinks::new(links),
+            Metrics::new().unwrap(),
+            crate::Limits::default(),
+        );
         let mut spare = None;
         for (is_missing, chunks) in [(true, 0), (false, 1)] {
             spare = machine.mount(0, spare);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::BoxError;
 use futures::stream::try_unfold;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -15,6 +16,7 @@ use super::verification::{Verifier, open, report_for};
 use super::{ChunkError, Node};
 use crate::chunk_id::{ChunkId, InvalidId};
 use crate::disk::{DiskError, PART};
+use crate::traffic::{Allowance, OutOfTraffic};
 
 /// Copies at the same time.
 const MAX_COPIES: usize = 8;
@@ -32,6 +34,8 @@ enum TaskError {
     Chunk(#[from] InvalidId),
     #[error(transparent)]
     Node(#[from] ChunkError),
+    #[error(transparent)]
+    Traffic(#[from] OutOfTraffic),
     #[error("no node could provide the chunk: {0}")]
     NoSource(String),
     #[error("the type is unknown; is this node older than the coordinator?")]
@@ -51,8 +55,8 @@ pub(super) struct Tasks {
 impl Tasks {
     pub(super) fn new(node: Arc<Node>) -> Self {
         Self {
+            copies: Semaphore::new(node.traffic.parallel_downloads(MAX_COPIES)),
             node,
-            copies: Semaphore::new(MAX_COPIES),
             deletions: Semaphore::new(MAX_DELETIONS),
             verifier: Verifier::new(),
         }
@@ -88,6 +92,7 @@ impl Tasks {
     }
 
     async fn verify(&self, task: &Task, begin_by: Instant) -> Result<(), TaskError> {
+        self.node.traffic.require(Allowance::Reserve)?;
         let result = self
             .verifier
             .verify(&self.node, task.chunk_id.parse()?, task, begin_by)
@@ -111,6 +116,8 @@ impl Tasks {
             .iter()
             .filter(|source| source.node_id != self.node.id());
         for source in others {
+            self.node.traffic.wait_for_download().await;
+            self.node.traffic.require(Allowance::Available)?;
             let download = match open(&self.node, source, task).await {
                 Ok(download) => download,
                 Err(error) => {
@@ -126,7 +133,10 @@ impl Tasks {
             let size = download.size().unwrap_or(task.size);
             let content = try_unfold(download, async |mut download| {
                 let part = download.next().await?;
-                Ok::<_, NodeError>(part.map(|part| (part, download)))
+                if part.is_some() {
+                    self.node.traffic.require(Allowance::Available)?;
+                }
+                Ok::<_, BoxError>(part.map(|part| (part, download)))
             });
             match self.node.store(id, Some(size), PART, Box::pin(content)).await {
                 Ok(()) => return Ok(()),

@@ -10,14 +10,15 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use zephyrfs_client::agent::Storage as _;
-use zephyrfs_client::{Download, NodeClient, NodeError};
+use zephyrfs_client::{NodeClient, NodeError};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::{Source, Task};
 
-use super::challenges::Examination;
+use super::challenges::{Examination, MAX_DOWNLOADED};
 use super::{ChunkError, Node};
 use crate::chunk_id::ChunkId;
 use crate::disk::Finding;
+use crate::traffic::{Allowance, Flow, MeteredDownload};
 
 /// Verifications at the same time. Large chunks count several times, so that each is finished soon on a slow line.
 const SLOTS: u32 = 8;
@@ -82,13 +83,17 @@ impl Verifier {
         } else {
             None
         };
+        // The reserve is for last copies, so other nodes download large chunks.
+        if known.is_empty() && examination.is_none() && task.size > MAX_DOWNLOADED {
+            node.traffic.require(Allowance::Available)?;
+        }
         let check = async |source: &Source| {
             if is_read_from_disk(node, source, task) {
                 read_own_copy(node, source, id).await
             } else if let Some(address) = known.get(&source.node_id) {
                 Ok(is_present(node, source, id).await?.then(|| address.clone()))
             } else if let Some(examination) = &examination {
-                Box::pin(examination.put_to(&reader(node, source, task).await?, source)).await
+                Box::pin(examination.put_to(node, &reader(node, source, task).await?, source)).await
             } else {
                 check_content(open(node, source, task).await?, id).await
             }
@@ -161,15 +166,17 @@ async fn reader(node: &Node, source: &Source, task: &Task) -> Result<NodeClient,
 }
 
 /// Opens a copy on another node.
-pub(super) async fn open(node: &Node, source: &Source, task: &Task) -> Result<Download, NodeError> {
+pub(super) async fn open(node: &Node, source: &Source, task: &Task) -> Result<MeteredDownload, NodeError> {
     let chunk = NodeClient::on_node(&task.chunk_id, &source.node_id);
     let nodes = reader(node, source, task).await?;
-    nodes.get_sized(&source.address, &chunk, task.size).await
+    let download = nodes.get_sized(&source.address, &chunk, task.size).await?;
+    Ok(node.traffic.meter(download, &source.address))
 }
 
 /// Asks another node if it has a file for a chunk.
 pub(super) async fn is_present(node: &Node, source: &Source, id: ChunkId) -> Result<bool, NodeError> {
     let nodes = node.links().reader(&id.to_string(), source).await?;
+    node.traffic.note_requests(1, Flow::default());
     nodes
         .has(
             &source.address,
@@ -202,7 +209,10 @@ async fn read_own_copy(node: &Node, source: &Source, id: ChunkId) -> Result<Opti
 }
 
 /// Reads a whole copy. Returns the address at which it was read, as in [`GoodCopies`]; `None` if the content is wrong.
-pub(super) async fn check_content(mut download: Download, id: ChunkId) -> Result<Option<String>, NodeError> {
+pub(super) async fn check_content(
+    mut download: MeteredDownload,
+    id: ChunkId,
+) -> Result<Option<String>, NodeError> {
     let mut hasher = blake3::Hasher::new();
     while let Some(part) = download.next().await? {
         hasher.update(&part);

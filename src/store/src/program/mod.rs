@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use zephyrfs_client::agent::SharedLinks;
 use zephyrfs_relay::{NodeIdentity, Tunnels};
 use zephyrfs_runtime::Random;
@@ -20,11 +20,13 @@ use zephyrfs_server::program::{self, Threads};
 use zephyrfs_server::{StopSignals, Tasks, http, listen};
 
 use crate::args::{self, Access, Args, Request};
+use crate::control::{self, OwnerCommand};
 use crate::disk::{self, FileSystem, LocalFileSystem};
 use crate::error::StartError;
 use crate::follow::{self, Follower};
 use crate::join::{Joined, Lessons};
 use crate::reach::{OwnAddress, Reacher};
+use crate::traffic::{Lan, Traffic};
 use crate::{api, assemble, node};
 use renewal::Renewal;
 
@@ -35,6 +37,9 @@ const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECI
 /// Longest time for which a joined node looks for its addresses before it registers.
 const FIRST_SURVEY_TIME: Duration = Duration::from_secs(6);
 
+/// Interval between two looks at the network. A laptop moves between LANs.
+const LAN_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Threads for blocking work that remain if all disks hang.
 const SPARE_THREADS: usize = 8;
 
@@ -42,6 +47,7 @@ const SPARE_THREADS: usize = 8;
 pub fn main() -> ExitCode {
     let args = match args::parse(std::env::args_os()) {
         Ok(Request::Run(args)) => *args,
+        Ok(Request::Owner(command)) => return run_command(&command),
         Ok(Request::Help(files)) => {
             return match files.generate(args::command(), &mut std::io::stdout()) {
                 Ok(()) => ExitCode::SUCCESS,
@@ -66,6 +72,14 @@ pub fn main() -> ExitCode {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(error)) => program::fail(&error),
         Err(error) => program::fail(&StartError::Runtime(error)),
+    }
+}
+
+fn run_command(command: &OwnerCommand) -> ExitCode {
+    match program::block_on(Threads::default(), command.run(&mut std::io::stdout())) {
+        Ok(Ok(())) => ExitCode::SUCCESS,
+        Ok(Err(error)) => program::fail_without_log(PROGRAM, &error),
+        Err(error) => program::fail_without_log(PROGRAM, &StartError::Runtime(error)),
     }
 }
 
@@ -96,6 +110,19 @@ async fn run(mut args: Args) -> Result<(), StartError> {
     let tasks = Tasks::default();
     // Uploads need confirmations while the node stops, so this task ignores the stop.
     tasks.spawn(parts.confirming);
+    tasks.spawn(control::serve(
+        Arc::clone(&parts.node),
+        args.page_port,
+        tasks.stop_token(),
+    ));
+    // Behind a proxy, all clients have its address.
+    if !args
+        .advertise
+        .as_ref()
+        .is_some_and(|address| address.contains("://"))
+    {
+        tasks.spawn(follow_lan(Arc::clone(parts.node.traffic())));
+    }
     let lessons = Arc::new(Lessons::default());
     let follower = Follower::new(
         Arc::clone(&parts.node),
@@ -164,7 +191,15 @@ async fn run(mut args: Args) -> Result<(), StartError> {
         ended
     };
     let ((), ended) = tokio::join!(serving, stopping);
+    node::close_account(&parts.node).await;
     ended
+}
+
+async fn follow_lan(traffic: Arc<Traffic>) {
+    loop {
+        traffic.set_lan(Lan::current());
+        sleep(LAN_INTERVAL).await;
+    }
 }
 
 /// Returns the listener and its actual address.

@@ -85,7 +85,12 @@ async fn verify(own_copy: Option<Vec<u8>>, holder: &str, is_audit: bool, size: u
     };
     let links = Links::over(&[Uri::from_static("http://coordinator")], Arc::new(holders)).unwrap();
     let disks = open(&machine_with("verifier", own_copy), None, None);
-    let (node, _confirming) = Node::new(disks, SharedLinks::new(links), Metrics::new().unwrap());
+    let (node, _confirming) = Node::new(
+        disks,
+        SharedLinks::new(links),
+        Metrics::new().unwrap(),
+        crate::Limits::default(),
+    );
     let id = id_of(&large_content());
     let task = Task {
         id: "task".to_owned(),

@@ -1,0 +1,13 @@
+//! The owner's view of a running node: a page on loopback, and the commands that call it.
+//!
+//! The commands need no credentials of their own. They find the node through a file in its data directory, and the node calls the coordinator.
+
+mod address_file;
+mod commands;
+mod orders;
+mod page;
+mod report;
+mod server;
+
+pub(crate) use commands::OwnerCommand;
+pub(crate) use server::serve;

@@ -1,0 +1,171 @@
+//! Keeps the month's traffic up to date, and in the file `traffic` on each disk.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use zephyrfs_client::agent::Storage as _;
+use zephyrfs_runtime::panics::supervise;
+use zephyrfs_runtime::{Throttle, clock};
+
+use super::{ChunkError, Node};
+use crate::disk::DiskError;
+use crate::disks::Disks;
+use crate::traffic::{Allowance, CalendarMonth, Flow, Month};
+
+const FILE: &str = "traffic";
+
+/// The file has the count twice, in different sectors, so a power cut tears at most one.
+const OFFSETS: [u64; 2] = [0, 4_096];
+
+const TICK: Duration = Duration::from_secs(1);
+const SAVE_INTERVAL: Duration = Duration::from_mins(10);
+
+/// The count is also saved after this fraction of the limit, which bounds what a crash forgets.
+const SAVES_PER_LIMIT: u64 = 1_000;
+
+/// Maximum delay of a stop by the last save.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// True once the saved count is restored. The lock also keeps a save from overtaking an earlier one.
+#[derive(Default)]
+pub(super) struct IsRestored(Mutex<bool>);
+
+/// Runs until the future is dropped. A simulated node must not read the machine's clock.
+pub(crate) async fn account(node: &Node, has_machine_clock: bool) {
+    tokio::join!(
+        biased;
+        supervise("traffic rates", || node.traffic.repay()),
+        supervise("traffic count", || count(node, has_machine_clock)),
+        supervise("traffic file", || keep_saved(node)),
+    );
+}
+
+impl Node {
+    /// Counts the latest calls to coordinators.
+    pub(crate) fn count_calls(&self) {
+        let calls = self.links().coordinators.take_traffic();
+        let bodies = Flow {
+            sent: calls.sent,
+            received: calls.received,
+        };
+        self.traffic.note_requests(calls.calls, bodies);
+    }
+}
+
+async fn count(node: &Node, has_machine_clock: bool) {
+    let mut last = Instant::now();
+    loop {
+        sleep(TICK).await;
+        node.count_calls();
+        let now = Instant::now();
+        node.traffic.tick(now - last, calendar(node, has_machine_clock));
+        last = now;
+    }
+}
+
+/// Returns the month that both this machine and the cluster have reached; `None` before the first registration.
+fn calendar(node: &Node, has_machine_clock: bool) -> Option<CalendarMonth> {
+    // Older coordinators send no time.
+    let cluster = Some(node.process.seen()?.time / 1_000).filter(|seconds| *seconds > 0);
+    let machine = has_machine_clock.then(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+    CalendarMonth::by_all(cluster.into_iter().chain(machine.map(|time| time.as_secs())))
+}
+
+async fn keep_saved(node: &Node) {
+    while !restore(node).await {
+        sleep(TICK).await;
+    }
+    let traffic = &node.traffic;
+    let limit = traffic.limits().monthly_traffic;
+    let step = limit.map_or(u64::MAX, |limit| (limit / SAVES_PER_LIMIT).max(1));
+    let log_throttle = Throttle::new(Duration::from_hours(1));
+    let mut saved = (traffic.month(), traffic.allowance(), Instant::now());
+    loop {
+        sleep(TICK).await;
+        let (month, allowance) = (traffic.month(), traffic.allowance());
+        let (saved_month, saved_allowance, saved_at) = saved;
+        if allowance != saved_allowance {
+            log_change(allowance);
+        }
+        let is_due = allowance != saved_allowance
+            || month.number != saved_month.number
+            || month.used.total().saturating_sub(saved_month.used.total()) >= step
+            || saved_at.elapsed() >= SAVE_INTERVAL;
+        if !is_due {
+            continue;
+        }
+        if let Err(error) = save(node).await
+            && log_throttle.allows(clock::now())
+        {
+            tracing::warn!(%error, "Cannot save the month's traffic, so a restart may forget some of it");
+        }
+        saved = (month, allowance, Instant::now());
+    }
+}
+
+fn log_change(allowance: Allowance) {
+    match allowance {
+        Allowance::Available => tracing::info!("Monthly traffic is available again"),
+        Allowance::Reserve => tracing::warn!(
+            "Monthly traffic is almost used up; the node takes no new chunks, and sends only last copies"
+        ),
+        Allowance::Exhausted => {
+            tracing::warn!("Monthly traffic is used up; the node sends no chunks until the month ends");
+        }
+    }
+}
+
+/// Adds the saved count, unless that was done before. Returns false while no disk can be read.
+pub(super) async fn restore(node: &Node) -> bool {
+    let mut is_restored = node.is_traffic_restored.0.lock().await;
+    if !*is_restored && let Ok(Some(saved)) = node.on_disks(|disks| read(disks)).await {
+        node.traffic.restore(saved);
+        *is_restored = true;
+    }
+    *is_restored
+}
+
+/// Returns the newest count, or an empty one; `None` if no disk can be read.
+fn read(disks: &Disks) -> Option<Month> {
+    let volumes = disks.directories().iter().map(|directory| &directory.volume);
+    let mut found = Vec::new();
+    for volume in volumes.filter(|volume| volume.is_present()) {
+        for offset in OFFSETS {
+            match volume.read_note(FILE, offset, Month::LINE_LENGTH) {
+                Ok(line) => found.push(line.and_then(|line| Month::from_line(&line)).unwrap_or_default()),
+                Err(error) => tracing::debug!(%error, "Cannot read the month's traffic"),
+            }
+        }
+    }
+    found.into_iter().max_by_key(Month::age)
+}
+
+/// Succeeds if one disk has the count.
+async fn save(node: &Node) -> Result<(), ChunkError> {
+    let is_restored = node.is_traffic_restored.0.lock().await;
+    if !*is_restored {
+        return Ok(());
+    }
+    let line = node.traffic.month().to_line();
+    let saving = node.on_disks(move |disks| {
+        let mut result = Err(DiskError::NotReady);
+        for directory in disks
+            .directories()
+            .iter()
+            .filter(|directory| directory.is_usable())
+        {
+            let write = |offset| directory.volume.write_note(FILE, offset, line.as_bytes());
+            result = result.or(OFFSETS.into_iter().try_for_each(write));
+        }
+        result
+    });
+    Ok(saving.await??)
+}
+
+/// Saves the count before the process ends.
+pub(crate) async fn close_account(node: &Node) {
+    if !matches!(timeout(STOP_TIMEOUT, save(node)).await, Ok(Ok(()))) {
+        tracing::warn!("Cannot save the month's traffic, so a restart may forget some of it");
+    }
+}
