@@ -16,6 +16,7 @@ mod common;
 mod files;
 mod nodes;
 mod repair;
+mod transfers;
 mod values;
 
 pub use changes::*;
@@ -24,6 +25,7 @@ pub use common::*;
 pub use files::*;
 pub use nodes::*;
 pub use repair::*;
+pub use transfers::*;
 pub use values::{Object, WholeNumber};
 
 pub use crate::coordinator::{

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use futures::future::select_ok;
 use parking_lot::Mutex;
-use reqwest::header::HeaderMap;
+use reqwest::header::{HeaderMap, HeaderValue};
 use reqwest::{StatusCode, Url};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
-use zephyrfs_tls::{ClientFiles, unverified};
+use zephyrfs_tls::{ClientFiles, Token, unverified};
 
 use crate::access::Access;
 use crate::api::{ApiError, Cause};
@@ -38,11 +38,43 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
 /// Time without a response after which an endpoint is probed, and the least time that it gets for the probe.
 const PROBE_TIME: Duration = Duration::from_secs(2);
-/// Time for which reads share connections. It is short, because these keep the token and the certificate of their start.
-const REUSE_TIME: Duration = Duration::from_millis(500);
 
-/// The same for a proxy, whose connections have no credentials.
-const PROXY_REUSE_TIME: Duration = Duration::from_secs(30);
+/// The requests that share connections, and the time for which they do.
+#[derive(Debug, Clone, Copy)]
+struct Reuse {
+    /// A connection keeps the client certificate of its start, so a new one is shown only after this time.
+    time: Duration,
+    /// Also the writes that can be repeated. If the server has just closed the connection, they need a second attempt to learn
+    /// their outcome.
+    has_writes: bool,
+}
+
+impl Reuse {
+    const SINGLE_CALLS: Self = Self {
+        time: Duration::from_millis(500),
+        has_writes: false,
+    };
+
+    /// Lasts from the begin to the commit of a small file, also on a slow line.
+    const TRANSFERS: Self = Self {
+        time: Duration::from_secs(5),
+        has_writes: true,
+    };
+
+    /// The connections of a proxy have no credentials.
+    const PROXY: Self = Self {
+        time: Duration::from_secs(30),
+        has_writes: true,
+    };
+
+    fn applies_to(self, retry_safety: &RetrySafety) -> bool {
+        match retry_safety {
+            RetrySafety::ReadOnly => true,
+            RetrySafety::Keyed(_) | RetrySafety::Idempotent => self.has_writes,
+            RetrySafety::Unsafe => false,
+        }
+    }
+}
 
 /// REST client of a coordinator with one or more endpoints. Tasks can share it.
 #[derive(Debug)]
@@ -54,17 +86,19 @@ pub struct Client {
     /// Position of the endpoint that is tried first: the one that responded last.
     preferred: Arc<AtomicUsize>,
     transport: Option<Arc<dyn Transport>>,
-    for_reads: Arc<Mutex<Option<SharedConnections>>>,
+    connections: Arc<Mutex<Option<SharedConnections>>>,
+    reuse: Reuse,
     line: Arc<Line>,
     /// Headers that identify the caller of a proxy.
     caller: Option<HeaderMap>,
 }
 
-/// Only reads share connections. If the server has just closed one, the outcome of a write would be unknown.
 #[derive(Debug)]
 struct SharedConnections {
     client: reqwest::Client,
     connect_timeout: Duration,
+    /// The client sends it with each request, but its file may have another one by now.
+    token: Option<HeaderValue>,
     since: Instant,
 }
 
@@ -106,7 +140,8 @@ impl Client {
             access: Arc::default(),
             preferred: Arc::default(),
             transport: None,
-            for_reads: Arc::default(),
+            connections: Arc::default(),
+            reuse: Reuse::SINGLE_CALLS,
             line: Arc::default(),
             caller: None,
         }
@@ -125,6 +160,16 @@ impl Client {
     pub(crate) fn for_caller(&self, headers: HeaderMap) -> Self {
         Self {
             caller: Some(headers),
+            reuse: Reuse::PROXY,
+            ..self.share()
+        }
+    }
+
+    /// Returns a client with connections of its own, which the steps of transfers share.
+    pub(crate) fn for_transfers(&self) -> Self {
+        Self {
+            connections: Arc::default(),
+            reuse: Reuse::TRANSFERS,
             ..self.share()
         }
     }
@@ -137,7 +182,8 @@ impl Client {
             access: Arc::clone(&self.access),
             preferred: Arc::clone(&self.preferred),
             transport: self.transport.clone(),
-            for_reads: Arc::clone(&self.for_reads),
+            connections: Arc::clone(&self.connections),
+            reuse: self.reuse,
             line: Arc::clone(&self.line),
             caller: self.caller.clone(),
         }
@@ -194,8 +240,7 @@ impl Client {
             request
         });
         let request = proxied.as_ref().unwrap_or(request);
-        let is_shared = request.retry_safety == RetrySafety::ReadOnly
-            || proxied.is_some() && request.retry_safety != RetrySafety::Unsafe;
+        let is_shared = self.reuse.applies_to(&request.retry_safety);
         let (http, connect_timeout) = self.http_client(timeout, is_shared)?;
         let mut exchange = Exchange {
             request,
@@ -345,7 +390,7 @@ impl Client {
                 return Some(Err(exchange.failure().into()));
             }
             if is_line_slower || exchange.is_shared && exchange.has_broken {
-                *self.for_reads.lock() = None;
+                *self.connections.lock() = None;
                 exchange.is_shared = false;
                 (exchange.http, exchange.connect_timeout) = match self.http_client(exchange.timeout, false) {
                     Ok(renewed) => renewed,
@@ -420,20 +465,20 @@ impl Client {
             http_client(self.user_agent, connect_timeout, reuse_for, access).map_err(ClientError::HttpClient)
         };
         let client = if is_shared {
-            let reuse_for = if self.caller.is_some() {
-                PROXY_REUSE_TIME
-            } else {
-                REUSE_TIME
-            };
-            let mut shared = self.for_reads.lock();
+            let reuse_for = self.reuse.time;
+            let token = access.token.as_ref().map(Token::header);
+            let mut shared = self.connections.lock();
             let current = shared.take().filter(|shared| {
-                shared.connect_timeout == connect_timeout && shared.since.elapsed() < reuse_for
+                shared.connect_timeout == connect_timeout
+                    && shared.token == token
+                    && shared.since.elapsed() < reuse_for
             });
             let current = match current {
                 Some(current) => current,
                 None => SharedConnections {
                     client: create(reuse_for)?,
                     connect_timeout,
+                    token,
                     since: Instant::now(),
                 },
             };

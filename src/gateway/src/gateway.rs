@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::HeaderMap;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use zephyrfs_client::proxy::Proxy;
@@ -104,6 +104,7 @@ impl Gateway {
         Ok(CallerFiles {
             caller: self.proxy.caller(token, address.map(|address| address.ip())),
             gateway: Arc::clone(self),
+            wants_content: request.method == Method::GET,
         })
     }
 

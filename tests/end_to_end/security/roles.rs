@@ -61,8 +61,8 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         "IssueTickets",
     ];
     match operation {
-        "RegisterFile" | "RegisterFiles" | "BeginUploads" | "CommitUploads" | "AbortUpload"
-        | "ComposeFile" => &["client", "limited", "n1", "operator"],
+        "RegisterFile" | "RegisterFiles" | "BeginUploads" | "BeginCheckedUpload" | "CommitUploads"
+        | "AbortUpload" | "ComposeFile" => &["client", "limited", "n1", "operator"],
         "DeleteFile" | "RestoreFile" => &["client", "limited", "operator"],
         "RegisterNode"
         | "UnregisterNode"

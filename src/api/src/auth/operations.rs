@@ -27,6 +27,7 @@ static OPERATIONS: &[Operation] = &[
 
     operation("GetActiveNodes", Read),
     operation("GetFileInfo", Read),
+    operation("GetFileAccess", Read),
     operation("FindChunkLocations", Read),
     operation("FindChunks", Read),
     operation("ListFiles", Read),
@@ -62,6 +63,7 @@ static OPERATIONS: &[Operation] = &[
     operation("RegisterFile", RegisterFiles),
     operation("RegisterFiles", RegisterFiles),
     operation("BeginUploads", RegisterFiles),
+    operation("BeginCheckedUpload", RegisterFiles),
     operation("CommitUploads", RegisterFiles),
     operation("AbortUpload", RegisterFiles),
     operation("ComposeFile", RegisterFiles),

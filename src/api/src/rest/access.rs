@@ -88,7 +88,7 @@ pub(super) async fn check_access(
     }
 }
 
-fn denial(denied: &Denied) -> ApiError {
+pub(super) fn denial(denied: &Denied) -> ApiError {
     let (status, error) = denied.http_error();
     ApiError::new(status, error, denied.to_string())
 }

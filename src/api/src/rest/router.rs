@@ -24,7 +24,7 @@ use super::request::{declared_routes, receive, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
     admin, checks, chunks, cluster, deletions, files, folders, network, node_states, nodes, policies, repair,
-    tasks, tokens, uploads, watch, welcome, why,
+    tasks, tokens, transfers, uploads, watch, welcome, why,
 };
 use super::slow::follow_request;
 use super::state::RestState;
@@ -148,6 +148,7 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .merge(node_states::routes())
         .merge(files::routes())
         .merge(uploads::routes())
+        .merge(transfers::routes())
         .merge(folders::routes())
         .merge(policies::routes())
         .merge(chunks::routes())

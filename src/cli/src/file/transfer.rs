@@ -268,7 +268,7 @@ async fn put_input(
             return Ok(files.store(local, &options).await?);
         };
         if args.id.is_some() {
-            refuse_name_of_folder(&files, id, session).await?;
+            files.refuse_name_of_folder(id).await?;
         } else {
             files.check_name(id).await?;
         }
@@ -293,17 +293,13 @@ async fn put_paths(
     if args.delete && folders.is_empty() {
         return Err(nothing_to_mirror());
     }
+    let mut options = args.store_options();
+    options.refuse_name_of_folder = args.id.as_ref().is_some_and(|id| !id.ends_with('/'));
     let store = async |files: Files| {
-        if let Some(id) = &args.id
-            && folders.is_empty()
-            && !id.ends_with('/')
-        {
-            refuse_name_of_folder(&files, id, session).await?;
-        }
         let files = files
             .with_confirmation(confirm_deletion)
             .with_forwarding(args.forwarding);
-        files.store(local, &args.store_options()).await
+        files.store(local, &options).await
     };
     let report = with_bar(session, &args.keys, store).await??;
     let id = match (&args.paths[..], &folders[..], &report.changes[..]) {
@@ -330,21 +326,6 @@ fn nothing_to_mirror() -> CliError {
 async fn spool(input: Input<'_>) -> Result<LocalFiles, CliError> {
     let spooling = input.read(async |content| LocalFiles::from_async_reader(content, None).await);
     Ok(spooling.await??)
-}
-
-/// Refuses an explicit id that a stored folder has. A file that already shares the name may be replaced.
-async fn refuse_name_of_folder(files: &Files, id: &str, session: &Session<'_>) -> Result<(), TransferError> {
-    let is_folder = match files.exists(&format!("{id}/")).await {
-        // These credentials may only write.
-        Err(TransferError::Client(error)) if error.is_forbidden() => false,
-        exists => exists?,
-    };
-    if !is_folder || session.api().file_summary(id).await?.is_some() {
-        return Ok(());
-    }
-    Err(TransferError::Rejected(format!(
-        "{id}/ is a stored folder, so a file cannot have its name; use another name, such as {id}/NAME, or delete it first"
-    )))
 }
 
 fn note_unused(exclusions: &Exclusions, session: &mut Session<'_>) {

@@ -7,7 +7,7 @@ use zephyrfs_proto::coordinator::{
     IssueTicketsResponse, ListFolderResponse, PurgeVersionsRequest, PurgeVersionsResponse,
     RestoreFileRequest, RestoreFileResponse,
 };
-use zephyrfs_proto::rest::{ChunkDetails, GetFileInfoResponse, List, Success};
+use zephyrfs_proto::rest::{ChunkDetails, FileAccess, GetFileInfoResponse, List, Success};
 
 use super::{Api, ApiCall, ApiError, Pages};
 use crate::{Moment, Request, RetrySafety};
@@ -66,6 +66,11 @@ impl Api {
     /// Returns a file with its chunks.
     pub fn file_info<'r>(&self, id: &'r str) -> ApiCall<'r, GetFileInfoResponse> {
         ApiCall::long(self, Request::get(["files", id]))
+    }
+
+    /// Like [`Self::file_info`], with the nodes and tickets for the first chunk. Releases before 0.19 lack this route.
+    pub(crate) fn file_access<'r>(&self, id: &'r str) -> ApiCall<'r, FileAccess> {
+        ApiCall::long(self, Request::get(["files", id, "access"]))
     }
 
     /// Returns a file without its chunks; `None` if it does not exist. This uses the route of [`Self::folder`].

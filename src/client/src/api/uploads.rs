@@ -4,7 +4,10 @@ use zephyrfs_proto::coordinator::{
     AbortUploadRequest, BeginUploadsRequest, BeginUploadsResponse, CommitUploadsRequest,
     CommitUploadsResponse, ComposeFileRequest, ComposeFileResponse, UploadLimits, UploadSummary,
 };
-use zephyrfs_proto::rest::{List, RegisterFileRequest, RegisterFileResponse, Success};
+use zephyrfs_proto::rest::{
+    BeginCheckedUploadRequest, BeginCheckedUploadResponse, List, RegisterFileRequest, RegisterFileResponse,
+    Success,
+};
 
 use super::{Api, ApiCall, ApiError, Pages};
 use crate::{Request, RetrySafety};
@@ -37,6 +40,15 @@ impl Api {
         self.post(&["uploads"], uploads, RetrySafety::Idempotent)
             .batch()
             .await
+    }
+
+    /// Begins an upload if its checks pass. Releases before 0.19 lack this route.
+    pub(crate) fn begin_checked_upload(
+        &self,
+        upload: &BeginCheckedUploadRequest,
+    ) -> ApiCall<'static, BeginCheckedUploadResponse> {
+        // It can be repeated and changes no file, so a failure leaves no outcome in doubt.
+        self.post(&["uploads", "checked"], upload, RetrySafety::ReadOnly)
     }
 
     /// Makes uploads the current versions of their files.

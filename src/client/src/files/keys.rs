@@ -41,6 +41,10 @@ impl Keys {
         self.all.first()
     }
 
+    pub(super) fn ids(&self) -> Vec<String> {
+        self.all.iter().map(|key| key.id().to_owned()).collect()
+    }
+
     pub(super) fn with_id(&self, id: &str) -> Option<&EncryptionKey> {
         self.all.iter().find(|key| key.id() == id)
     }

@@ -22,6 +22,7 @@ mod put;
 mod report;
 mod restore;
 mod rules;
+mod shortcuts;
 mod speeds;
 mod spool;
 mod suspects;
@@ -69,14 +70,17 @@ pub struct Files {
     keys: keys::Keys,
     zone: Option<String>,
     proxied: Option<proxy::Proxied>,
+    shortcuts: shortcuts::Shortcuts,
     speeds: speeds::Speeds,
 }
 
 impl Files {
     /// Uses a coordinator and the storage nodes that it lists.
+    #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
     pub fn new(client: Arc<Client>, nodes: NodeClient) -> Self {
         Self {
-            client,
+            client: Arc::new(client.for_transfers()),
+            shortcuts: shortcuts::Shortcuts::default(),
             nodes: Arc::new(nodes),
             random: Random::default(),
             timeout: TIMEOUT,

@@ -94,6 +94,28 @@ impl NodeList {
 }
 
 impl Transfer {
+    /// Keeps the nodes that have come with the lookup of a file.
+    pub(super) fn keep_some_nodes(&self, records: Vec<NodeRecord>) {
+        let zone = self.files.zone.as_deref();
+        let list = NodeList::new(records, zone);
+        // Only a node in the client's zone shows which of the others are in its region.
+        if zone.is_none() || list.all().any(|node| node.distance == Distance::Zone) {
+            self.some_nodes.get_or_init(|| Arc::new(list));
+        }
+    }
+
+    /// Like [`Self::nodes`], but the list may have only the nodes with these ids.
+    pub(super) async fn nodes_with(&self, ids: &[String]) -> Result<Arc<NodeList>, ApiError> {
+        let has_complete_list = self.node_list.try_lock().is_ok_and(|list| list.is_some());
+        if let Some(list) = self.some_nodes.get()
+            && !has_complete_list
+            && ids.iter().all(|id| list.find(id).is_some())
+        {
+            return Ok(Arc::clone(list));
+        }
+        self.nodes().await
+    }
+
     /// Returns the storage nodes. The list may be as old as the transfer.
     pub(super) async fn nodes(&self) -> Result<Arc<NodeList>, ApiError> {
         let mut known = self.node_list.lock().await;

@@ -8,9 +8,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
-use zephyrfs_proto::coordinator::FileRecord;
+use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
+use zephyrfs_proto::rest::UploadChecks;
 
 pub use super::budget::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
 pub use super::error::DetailedError;
@@ -25,10 +27,14 @@ pub use super::put::{
 pub use super::rules::{
     Clash, MoveRules, NameRules, Placement, PolicyChange, PolicyComparison, is_encrypted,
 };
+use super::shortcuts::FirstChunk;
 pub use super::spool::{Spool, SpoolError};
 use super::suspects::Suspects;
+use super::transfer::Transfer;
 use crate::replicas::Replicas;
-use crate::{Api, ClientError, EncryptionKey, Endpoints, Files, NodeClient, Token, TransferError};
+use crate::{
+    Api, ApiError, ClientError, EncryptionKey, Endpoints, Files, NodeClient, Outcome, Token, TransferError,
+};
 
 /// Outlasts an election, and ends before callers usually give up.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -50,7 +56,11 @@ pub struct Proxy {
 
 /// The network as one caller may use it.
 #[derive(Clone)]
-pub struct Caller(Files);
+pub struct Caller {
+    files: Files,
+    /// From the last lookup, for the next read. A layout cannot keep it, because callers share those.
+    first_chunk: Arc<Mutex<FirstChunk>>,
+}
 
 impl Proxy {
     /// See [`Files::with_encryption`], [`Files::with_unencrypted`] and [`Files::with_zone`] for the last arguments.
@@ -94,7 +104,7 @@ impl Proxy {
         if let Some(Ok(address)) = address.map(|address| address.to_canonical().to_string().try_into()) {
             headers.insert("x-forwarded-for", address);
         }
-        Caller(Files {
+        let files = Files {
             proxied: Some(Proxied {
                 has_token: token.is_some(),
                 ..self.common.clone()
@@ -102,14 +112,18 @@ impl Proxy {
             client: Arc::new(self.replicas.client().for_caller(headers)),
             nodes: Arc::new(self.files.nodes.for_caller(token)),
             ..self.files.clone()
-        })
+        };
+        Caller {
+            files,
+            first_chunk: Arc::default(),
+        }
     }
 }
 
 impl Caller {
     /// Returns a client of the coordinator with the rights of this caller.
     pub fn api(&self) -> Api {
-        self.0.api()
+        self.files.api()
     }
 
     /// Prepares to write a file, or the entry of a folder.
@@ -119,16 +133,39 @@ impl Caller {
         is_folder: bool,
         budget: &Budget,
     ) -> Result<StreamWriter, TransferError> {
-        Box::pin(StreamWriter::for_proxy(&self.0, id, is_folder, budget)).await
+        Box::pin(StreamWriter::for_proxy(&self.files, id, is_folder, budget)).await
+    }
+
+    /// Stores a small body with two requests to the coordinator, if the checks pass. Otherwise it changes nothing, and returns
+    /// `None`: make the lookups then, and use [`Self::writer`].
+    pub async fn store_small(
+        &self,
+        id: &str,
+        content: Bytes,
+        ending: Ending,
+        checks: UploadChecks,
+        budget: &Budget,
+    ) -> Result<Option<Outcome>, DetailedError> {
+        Box::pin(self.files.store_small_body(id, content, ending, checks, budget)).await
+    }
+
+    /// Looks up a file, and prepares the next [read](Self::read) of its first chunk.
+    pub async fn look_up_to_read(&self, id: &str) -> Result<GetFileInfoResponse, ApiError> {
+        let (found, first_chunk) = Transfer::new(&self.files).look_up_to_read(id).await?;
+        *self.first_chunk.lock() = first_chunk;
+        Ok(found)
     }
 
     /// Checks that a file can be read with the keys of the proxy.
     pub fn layout(&self, record: FileRecord) -> Result<Layout, TransferError> {
-        Layout::of(record, false, &self.0.keys)
+        Layout::of(record, false, &self.files.keys)
     }
 
     /// Yields the verified bytes of a range of a file.
     pub fn read(&self, layout: Arc<Layout>, range: Range<u64>, budget: &Budget) -> VerifiedBytes {
-        Reader::new(&self.0, ChunkOwner::CurrentFile).stream(layout, range, budget)
+        let reader = Reader::new(&self.files, ChunkOwner::CurrentFile);
+        let first_chunk = std::mem::take(&mut *self.first_chunk.lock());
+        reader.transfer.prepare_read(first_chunk);
+        reader.stream(layout, range, budget)
     }
 }

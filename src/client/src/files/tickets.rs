@@ -1,10 +1,13 @@
 //! Tickets for the storage nodes of a chunk.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use zephyrfs_proto::coordinator::{ChunkOnNode, IssueTicketsRequest};
+use zephyrfs_proto::rest::ChunkTickets;
 use zephyrfs_tls::ChunkOperation;
 
 use super::transfer::Transfer;
@@ -12,6 +15,42 @@ use crate::{ClientError, NodeClient};
 
 /// Tickets in one request at most.
 const MAX_TICKETS: usize = 1_000;
+
+/// Time for which the tickets of another response are used. They last much longer, but the addresses in them may not.
+const MAX_KEPT: Duration = Duration::from_secs(10);
+
+/// Tickets that have come with a begin or a lookup. Each serves once, so a retry gets new addresses and a new permission.
+#[derive(Default)]
+pub(super) struct KeptTickets(Mutex<Option<Kept>>);
+
+struct Kept {
+    operation: ChunkOperation,
+    tickets: ChunkTickets,
+    since: Instant,
+}
+
+impl KeptTickets {
+    /// Returns the clients for all of these places, or for none.
+    fn take(
+        &self,
+        operation: ChunkOperation,
+        places: &[ChunkOnNode],
+        nodes: &NodeClient,
+    ) -> Option<Result<Vec<NodeClient>, ClientError>> {
+        let mut kept = self.0.lock();
+        let kept = kept
+            .as_mut()
+            .filter(|kept| kept.operation == operation && kept.since.elapsed() < MAX_KEPT)?;
+        let ChunkTickets { chunks, issued } = &mut kept.tickets;
+        let position_of = |place| chunks.iter().position(|known| known == place);
+        let positions: Vec<usize> = places.iter().map(position_of).collect::<Option<_>>()?;
+        let spend = |at: usize| {
+            chunks[at] = ChunkOnNode::default();
+            nodes.with_issued(issued, at)
+        };
+        Some(positions.into_iter().map(spend).collect())
+    }
+}
 
 /// Chunks that need tickets while a request is under way. They share the next one.
 #[derive(Default)]
@@ -66,6 +105,15 @@ pub(super) struct ChunkOfFile<'c> {
 }
 
 impl Transfer {
+    /// Keeps the tickets of another response for [`Self::tickets`].
+    pub(super) fn keep_tickets(&self, operation: ChunkOperation, tickets: Option<ChunkTickets>) {
+        *self.kept_tickets.0.lock() = tickets.map(|tickets| Kept {
+            operation,
+            tickets,
+            since: Instant::now(),
+        });
+    }
+
     /// Asks for tickets for a chunk. `addresses` has the nodes, by their id.
     pub(super) async fn tickets(
         &self,
@@ -92,6 +140,8 @@ impl Transfer {
         let places: Vec<_> = protected.map(place).collect();
         let tickets = if places.is_empty() {
             Vec::new()
+        } else if let Some(kept) = self.kept_tickets.take(operation, &places, &self.files.nodes) {
+            kept?
         } else {
             self.issue_with_others(operation, &places).await?
         };

@@ -1,7 +1,7 @@
 //! The state that everything within one call of [`Files`] shares.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::Mutex;
 
@@ -9,7 +9,7 @@ use super::Files;
 use super::dry_run::Growth;
 use super::node_list::NodeList;
 use super::suspects::Suspects;
-use super::tickets::TicketQueue;
+use super::tickets::{KeptTickets, TicketQueue};
 use super::window::Window;
 use crate::Api;
 
@@ -21,9 +21,12 @@ pub(super) struct Transfer {
     done_bytes: AtomicU64,
     total_bytes: AtomicU64,
     pub(super) node_list: Mutex<Option<Arc<NodeList>>>,
+    /// Those that have come with the lookup of a file.
+    pub(super) some_nodes: OnceLock<Arc<NodeList>>,
     pub(super) window: Window,
     pub(super) suspects: Suspects,
     pub(super) ticket_queue: TicketQueue,
+    pub(super) kept_tickets: KeptTickets,
     pub(super) growth: Growth,
 }
 
@@ -39,9 +42,11 @@ impl Transfer {
             done_bytes: AtomicU64::new(0),
             total_bytes: AtomicU64::new(0),
             node_list: Mutex::default(),
+            some_nodes: OnceLock::new(),
             window: Window::new(),
             suspects: Suspects::within(common_suspects),
             ticket_queue: TicketQueue::default(),
+            kept_tickets: KeptTickets::default(),
             growth: Growth::default(),
         }
     }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use data_encoding::{BASE64, HEXLOWER};
 use futures::{StreamExt as _, TryStreamExt as _};
 use md5::{Digest as _, Md5};
-use tokio::time::timeout;
-use zephyrfs_client::proxy::{Budget, IdCheck, Spool};
+use tokio::time::{Instant, timeout, timeout_at};
+use zephyrfs_client::proxy::{Budget, IdCheck, SPOOL_UNIT, Spool};
 
 use super::digests::Hasher;
 
@@ -18,6 +18,9 @@ use super::{Algorithm, Budgets, ByteStream, Checksum, Digests, text};
 use crate::failure::{Code, Result};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Time for which a small body is awaited before its sender's rights are known. Strangers must not hold a connection for long.
+const PEEK_TIME: Duration = Duration::from_secs(1);
 
 pub(crate) fn stream_of(body: Body) -> ByteStream {
     body.into_data_stream()
@@ -64,6 +67,8 @@ pub(crate) struct Incoming {
     unread: Bytes,
     /// Bytes that have arrived.
     pub(super) size: u64,
+    /// Set if the body has ended or failed before it was taken.
+    end: Option<Result<Digests>>,
     id_check: Option<IdCheck>,
     md5: Md5,
     sha256: Option<Hasher>,
@@ -76,6 +81,7 @@ impl Incoming {
             content,
             unread: Bytes::new(),
             size: 0,
+            end: None,
             id_check: None,
             md5: Md5::new(),
             sha256: expected.sha256.as_ref().map(|_| Algorithm::Sha256.hasher()),
@@ -92,6 +98,26 @@ impl Incoming {
         }
     }
 
+    /// Returns a small body that arrives at once and passes its checks. [`Self::take`] still yields it, or its failure.
+    pub(super) async fn peek_whole(&mut self) -> Option<(Bytes, Digests)> {
+        self.expected.size.filter(|size| *size <= SPOOL_UNIT)?;
+        let deadline = Instant::now() + PEEK_TIME;
+        let mut arrived = self.unread.to_vec();
+        while self.end.is_none()
+            && self.size <= SPOOL_UNIT
+            && let Ok(received) = timeout_at(deadline, self.receive()).await
+        {
+            match received {
+                Ok(Some(bytes)) => arrived.extend_from_slice(&bytes),
+                Ok(None) => self.end = Some(self.verify()),
+                Err(failure) => self.end = Some(Err(failure)),
+            }
+        }
+        self.unread = arrived.into();
+        let digests = self.end.clone()?.ok()?;
+        Some((self.unread.clone(), digests))
+    }
+
     /// Reads up to `limit` bytes. The last ones come with the digests of all.
     ///
     /// It returns without them only after it has seen that more follows. So the last bytes never leave before they are checked.
@@ -103,6 +129,9 @@ impl Incoming {
             spool.push(&fitting).await?;
             if !self.unread.is_empty() {
                 return Ok((spool, None));
+            }
+            if let Some(end) = self.end.take() {
+                return Ok((spool, Some(end?)));
             }
             // Both refer to a buffer of the connection, which can be freed during the wait.
             drop(fitting);

@@ -74,6 +74,8 @@ pub(crate) fn check_spelling(id: &str, rules: NameRules) -> Result<()> {
 pub(crate) struct CallerFiles {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) caller: Caller,
+    /// The request is a `GET`, so it probably reads the file that it opens.
+    pub(crate) wants_content: bool,
 }
 
 impl CallerFiles {

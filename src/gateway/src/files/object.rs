@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
-use zephyrfs_client::Moment;
-use zephyrfs_client::api::{ApiCall, FileVersion};
+use zephyrfs_client::api::FileVersion;
 use zephyrfs_client::proxy::Layout;
+use zephyrfs_client::{ApiError, Moment};
 use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
 
 use super::{CallerFiles, DIGESTS, Digests};
@@ -77,7 +77,11 @@ impl CallerFiles {
             return Ok(known);
         }
         let asked_at = chrono::Utc::now().timestamp();
-        let object = self.load(self.api().file_info(id)).await?;
+        let object = if self.wants_content {
+            self.load(Box::pin(self.caller.look_up_to_read(id))).await?
+        } else {
+            self.load(self.api().file_info(id)).await?
+        };
         // New metadata within the same second would go unnoticed.
         let is_settled = object.record.written_at + 2 < asked_at;
         if object.memory.is_some() && is_settled {
@@ -86,7 +90,10 @@ impl CallerFiles {
         Ok(object)
     }
 
-    async fn load(&self, lookup: ApiCall<'_, GetFileInfoResponse>) -> Result<Arc<Object>> {
+    async fn load(
+        &self,
+        lookup: impl IntoFuture<Output = Result<GetFileInfoResponse, ApiError>>,
+    ) -> Result<Arc<Object>> {
         let Some(mut record) = self.look_up(lookup).await?.file_info else {
             return Code::InternalError.fail("the coordinator sent no file");
         };

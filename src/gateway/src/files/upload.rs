@@ -1,12 +1,13 @@
 //! Presents the body of a request to the SDK's writer as a stream.
 
 use zephyrfs_client::proxy::{
-    Budget, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StreamSource, StreamWriter,
+    Budget, Condition, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StreamSource, StreamWriter,
 };
 use zephyrfs_client::{EncryptionKey, Outcome};
+use zephyrfs_proto::rest::UploadChecks;
 use zephyrfs_runtime::panics::isolate;
 
-use super::{CallerFiles, DIGESTS, Digests, Incoming};
+use super::{CallerFiles, Conditions, DIGESTS, Digests, Incoming};
 use crate::failure::{Code, Failure, Result};
 
 /// The file or part that a body becomes.
@@ -81,7 +82,53 @@ impl StreamSource for BodySource {
     }
 }
 
+/// There, a failed upload releases its segments even if the client has gone.
+async fn in_own_task<T: Send + 'static>(
+    upload: impl Future<Output = Result<T>> + Send + 'static,
+) -> Result<T> {
+    let finished = tokio::spawn(isolate(Box::pin(upload))).await;
+    finished.map_err(Failure::internal)?.map_err(Failure::internal)?
+}
+
 impl CallerFiles {
+    /// Stores a small file without any lookups, if the coordinator finds that they would pass. `checks` stand for those of the
+    /// interface. `None` means that nothing has changed: make the lookups, and [store](Self::store) the body.
+    pub(crate) async fn store_small(
+        &self,
+        target: &WriteTarget,
+        incoming: &mut Incoming,
+        conditions: &Conditions,
+        mut checks: UploadChecks,
+    ) -> Result<Option<StoredBody>> {
+        if target.id.ends_with('/') || conditions.needs_file() {
+            return Ok(None);
+        }
+        let Some((content, digests)) = incoming.peek_whole().await else {
+            return Ok(None);
+        };
+        let mut ending = target.ending.clone();
+        let encoded = digests.encode(self.gateway.encryption.first())?;
+        ending.metadata.insert(DIGESTS.to_owned(), encoded);
+        checks.spares_encrypted = self.gateway.keeps_encrypted;
+        // The other conditions hold if there is no file.
+        if conditions.limits_writes() {
+            checks.is_new = true;
+            ending.condition = Condition::Absent;
+        }
+        let files = self.clone();
+        let id = target.id.clone();
+        let storing = async move {
+            let budget = &files.gateway.budgets.content;
+            let stored = files.caller.store_small(&id, content, ending, checks, budget);
+            let Some(outcome) = stored.await? else {
+                return Ok(None);
+            };
+            files.gateway.metrics.received.inc_by(digests.size);
+            Ok(Some(StoredBody { digests, outcome }))
+        };
+        in_own_task(storing).await
+    }
+
     /// Stores a file or a part. An empty file whose id ends with a slash is a folder.
     pub(crate) async fn store(&self, target: WriteTarget, incoming: Incoming) -> Result<StoredBody> {
         let budget = &self.gateway.budgets.content;
@@ -104,10 +151,7 @@ impl CallerFiles {
         };
         source.check_size(declared_size.unwrap_or(0))?;
 
-        // In a task of its own, a failed upload releases its segments even if the client has gone.
-        let writing = self.clone().write(writer, source, target.offset);
-        let finished = tokio::spawn(isolate(Box::pin(writing))).await;
-        finished.map_err(Failure::internal)?.map_err(Failure::internal)?
+        in_own_task(self.clone().write(writer, source, target.offset)).await
     }
 
     async fn write(self, writer: StreamWriter, mut source: BodySource, offset: u64) -> Result<StoredBody> {

@@ -12,6 +12,7 @@ use futures::{StreamExt as _, stream};
 use serde::Deserialize;
 use zephyrfs_client::proxy::{Condition, NameRules};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
+use zephyrfs_proto::rest::UploadChecks;
 
 use super::call::{Call, id_of, split};
 use super::completion::{PART_SIZES, part_of};
@@ -110,12 +111,21 @@ impl Call {
     }
 
     pub(super) async fn put_object(&self, body: Body) -> Result<Response> {
-        let mut ending = describe(&self.request.headers)?;
-        let content = self.content(body, self.checksum()?, None)?;
-        self.require_bucket(&self.bucket).await?;
-        ending.condition = self.check_write().await?;
-        let target = WriteTarget::at_start(self.id(), ending);
-        let stored = self.files.store(target, content).await?;
+        let mut target = WriteTarget::at_start(self.id(), describe(&self.request.headers)?);
+        let mut content = self.content(body, self.checksum()?, None)?;
+        let conditions = Conditions::of(&self.request.headers, "");
+        let checks = UploadChecks {
+            used_prefix: Some(id_of(&self.bucket, "")),
+            ..UploadChecks::default()
+        };
+        let small = self.files.store_small(&target, &mut content, &conditions, checks);
+        let stored = if let Some(stored) = small.await? {
+            stored
+        } else {
+            self.require_bucket(&self.bucket).await?;
+            target.ending.condition = self.check_write().await?;
+            self.files.store(target, content).await?
+        };
         Ok(headers_of(&stored.digests)?.into_response())
     }
 

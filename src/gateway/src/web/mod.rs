@@ -19,13 +19,14 @@ use axum::routing::{delete, get, post, put};
 use percent_encoding::utf8_percent_encode;
 use zephyrfs_client::proxy::NameRules;
 use zephyrfs_client::{Moment, Outcome, Token};
+use zephyrfs_proto::rest::UploadChecks;
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
 use crate::failure::{Code, Result, found};
 use crate::files::{
-    COMPONENT, CallerFiles, Conditions, Expected, Incoming, Revision, WriteTarget, describe, query_of, set,
-    stream_of, text,
+    COMPONENT, CallerFiles, Conditions, Expected, Incoming, Revision, WriteTarget, check_spelling, describe,
+    query_of, set, stream_of, text,
 };
 use crate::gateway::Gateway;
 use crate::secrets::Grant;
@@ -190,16 +191,27 @@ async fn store_file(
         return Code::InvalidArgument
             .fail("an id that ends with a slash is a folder; add the name of the file");
     }
-    files.check_target(&id, NameRules::BROWSER).await?;
+    check_spelling(&id, NameRules::BROWSER)?;
     let conditions = Conditions::of(&request.headers, "");
-    let Some(condition) = found(files.write_condition(&id, &conditions).await)? else {
-        return Code::PreconditionFailed.fail("the file does not exist");
-    };
-    ending.condition = condition;
     // Unlike S3 clients, a browser or `curl -T` does not mean to remove what it leaves out.
     ending.merges_metadata = true;
-    let content = Incoming::new(stream_of(body), expected).matching_id(&id);
-    let stored = files.store(WriteTarget::at_start(id, ending), content).await?;
+    let mut content = Incoming::new(stream_of(body), expected).matching_id(&id);
+    let mut target = WriteTarget::at_start(id, ending);
+    let checks = UploadChecks {
+        has_free_name: true,
+        ..UploadChecks::default()
+    };
+    let small = files.store_small(&target, &mut content, &conditions, checks);
+    let stored = if let Some(stored) = small.await? {
+        stored
+    } else {
+        files.check_target(&target.id, NameRules::BROWSER).await?;
+        let Some(condition) = found(files.write_condition(&target.id, &conditions).await)? else {
+            return Code::PreconditionFailed.fail("the file does not exist");
+        };
+        target.ending.condition = condition;
+        files.store(target, content).await?
+    };
     let status = if stored.outcome == Outcome::New {
         StatusCode::CREATED
     } else {

@@ -2,6 +2,7 @@
 
 mod batch;
 mod catalogue;
+mod checks;
 mod compose;
 mod expiry;
 mod folders;

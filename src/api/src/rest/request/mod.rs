@@ -6,6 +6,7 @@ mod context;
 mod deadline;
 mod json;
 mod query;
+mod rights;
 mod safeguards;
 
 pub(super) use body::{JsonBody, OptionalJsonBody, peek, receive};
@@ -15,4 +16,5 @@ pub(super) use context::{
 };
 pub(super) use deadline::{ClientDeadline, Deadline, set_deadline};
 pub(super) use query::{FromQuery, PathId, Query, QueryPairs};
+pub(super) use rights::Rights;
 pub(super) use safeguards::declared_routes;

@@ -18,6 +18,7 @@ pub(super) mod policies;
 pub(super) mod repair;
 pub(super) mod tasks;
 pub(super) mod tokens;
+pub(super) mod transfers;
 pub(super) mod uploads;
 pub(super) mod watch;
 pub(super) mod welcome;

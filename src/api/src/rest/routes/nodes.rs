@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_core::row::route::Site;
-use zephyrfs_service::{ActiveNodesQuery, Limits, NodeDetails, NodeListQuery, PageQuery};
+use zephyrfs_service::{ActiveNodesQuery, Limits, NodeDetails, NodeListQuery, PageQuery, Scope};
 
 use super::lists::PageParams;
 use crate::convert::Convert;
@@ -193,6 +193,15 @@ impl FromQuery for NodeListQuery {
     }
 }
 
+/// Describes a node as a list shows it to a caller.
+pub(super) fn listed_record(details: NodeDetails, caller: &Scope) -> NodeRecord {
+    let site = caller.address().map(Site::of);
+    NodeRecord {
+        is_neighbour: (details.node.reports_routes() && details.node.site() == site).then_some(true),
+        ..NodeRecord::convert(details)
+    }
+}
+
 /// List nodes by id; unregistered nodes are included as inactive
 ///
 /// Pages of nodes with long capabilities have fewer items than the limit. Continue until `next_page_token` is null.
@@ -205,11 +214,8 @@ pub(in crate::rest) async fn list(
     Query(query): Query<NodeListQuery>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<NodeRecord>> {
-    let caller = context.scope.address().map(Site::of);
-    let describe = |details: NodeDetails| NodeRecord {
-        is_neighbour: (details.node.reports_routes() && details.node.site() == caller).then_some(true),
-        ..NodeRecord::convert(details)
-    };
+    let caller = context.scope.clone();
+    let describe = |details| listed_record(details, &caller);
     respond(state.service.nodes.list_nodes(query, context).await, |page| {
         List {
             items: page.items.into_iter().map(describe).collect(),

@@ -59,11 +59,14 @@ async fn limits(
             .files
             .upload_limits(id.unwrap_or_default(), context)
             .await,
-        |mut limits| {
-            limits.max_chunks = limits.max_chunks.min(state.max_body_size / CHUNK_BYTES);
-            UploadLimits::convert(limits)
-        },
+        |limits| limits_of_rest(limits, &state),
     )
+}
+
+/// Adds the limit that follows from the size of a request.
+pub(super) fn limits_of_rest(mut limits: zephyrfs_service::UploadLimits, state: &RestState) -> UploadLimits {
+    limits.max_chunks = limits.max_chunks.min(state.max_body_size / CHUNK_BYTES);
+    UploadLimits::convert(limits)
 }
 
 /// Begin or continue uploads

@@ -71,7 +71,7 @@ impl Reader {
         let mut may_move = true;
         let mut failures = Failures::default();
         let mut backoff = Backoff::default();
-        let mut nodes = self.transfer.nodes().await?;
+        let mut nodes = self.transfer.nodes_with(&chunk.holders).await?;
         let mut holders = chunk.holders.clone();
         for attempt in 1.. {
             if attempt > 1 {

@@ -32,6 +32,7 @@ use zephyrfs_runtime::shared_syncs::Batches;
 use super::attributes::Kind;
 use super::history::is_gone;
 use super::{Files, Moment, Transfer, TransferError};
+use crate::StatusCode;
 use destination::Destination;
 use durable_names::Parents;
 pub use id_check::IdCheck;
@@ -102,7 +103,7 @@ impl Files {
     async fn download(mut downloads: Downloads, id: &str, to: &Path) -> Result<ReadFiles, TransferError> {
         let options = downloads.options;
         let is_hash = blake3::Hash::from_hex(id).is_ok() && !options.opaque_id;
-        let found = match downloads.file(id).await {
+        let found = match downloads.file_to_read(id).await {
             // A folder's policy does not cover a file with its name.
             Err(error) if is_gone(&error) && !is_hash => {
                 return match downloads.read_folder(id, to).await {
@@ -161,6 +162,21 @@ impl Downloads {
 
     async fn file(&self, id: &str) -> Result<Option<FileRecord>, TransferError> {
         Ok(self.transfer().file_at(id, self.moment.as_ref()).await?)
+    }
+
+    /// Like [`Self::file`], for the only file of a call. This also prepares the read of its first chunk.
+    async fn file_to_read(&self, id: &str) -> Result<Option<FileRecord>, TransferError> {
+        if self.moment.is_some() {
+            return self.file(id).await;
+        }
+        match self.transfer().look_up_to_read(id).await {
+            Ok((found, first_chunk)) => {
+                self.transfer().prepare_read(first_chunk);
+                Ok(found.file_info)
+            }
+            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Writes a file or link that the caller has named, and makes its name durable.

@@ -25,7 +25,7 @@ pub(in crate::files) enum ChunkOwner {
 /// Reads chunks with the rights of one caller, and remembers the nodes that have failed. Clones share that.
 #[derive(Clone)]
 pub(in crate::files) struct Reader {
-    pub(super) transfer: Arc<Transfer>,
+    pub(in crate::files) transfer: Arc<Transfer>,
     pub(super) owner: ChunkOwner,
     /// The local files that this reader has filled, or is filling.
     pub(super) paths: Arc<ClaimedPaths>,

@@ -27,7 +27,7 @@ impl Files {
     /// `NotFound`, `Unsupported` or `Client`.
     pub async fn open(&self, id: &str, moment: Option<Moment>) -> Result<StoredFile, TransferError> {
         let downloads = Downloads::new(self, GetOptions::default(), moment);
-        let record = downloads.file(id).await?.ok_or_else(|| no_file(id))?;
+        let record = downloads.file_to_read(id).await?.ok_or_else(|| no_file(id))?;
         if Kind::of(record.attributes.as_ref()) != Kind::File {
             return Err(TransferError::Unsupported(format!(
                 "{id} is a folder or a link, and has no content"

@@ -12,7 +12,7 @@ use crate::files::budget::SEGMENT_IN_MEMORY;
 use crate::{MAX_CHUNK, TransferError};
 
 /// The first chunks of every schedule have this size, so that all sources share the copies of most files.
-const USUAL_CHUNK: u64 = 4 << 20;
+pub(super) const USUAL_CHUNK: u64 = 4 << 20;
 
 /// The chunks of a file double up to `max_size` while it has more than `max_count` of them.
 struct FileStep {

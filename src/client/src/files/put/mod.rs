@@ -14,6 +14,7 @@ mod requests;
 mod retry;
 mod rotation;
 mod sender;
+mod small;
 mod stream;
 mod upload;
 mod writer;
@@ -32,7 +33,7 @@ use super::{Files, Outcome, Report, TransferError};
 pub use chunker::{MAX_BODY_FILE, Schedule};
 pub use exclusions::Exclusions;
 pub use local_files::LocalFiles;
-use local_files::LocalFolder;
+use local_files::{LocalFile, LocalFolder};
 use mirror::Comparison;
 pub use renewal::renewal_interval;
 pub use rotation::RotateOptions;
@@ -98,6 +99,8 @@ pub struct StoreOptions {
     /// Without a key, change nothing if an encrypted file would be replaced, or if a mirror would exchange it for plain ones.
     /// Also report a notice if new files join encrypted ones whose key is missing.
     pub keep_encrypted: bool,
+    /// Change nothing if a single file would get the name of a stored folder, even if its id is [literal](LocalFiles::with_literal_id).
+    pub refuse_name_of_folder: bool,
     /// Media type of the files.
     pub content_type: Option<String>,
     /// Values to store with each file.
@@ -169,6 +172,15 @@ impl Files {
         mut local: LocalFiles,
         options: &StoreOptions,
     ) -> Result<Report, TransferError> {
+        if let Some(report) = Box::pin(self.store_small(&local, options)).await? {
+            return Ok(report);
+        }
+        if options.refuse_name_of_folder
+            && let [LocalFile { id: Some(id), .. }] = &local.files[..]
+            && local.folders.is_empty()
+        {
+            self.refuse_name_of_folder(id).await?;
+        }
         let writer = Writer::new(self, options, None).await?;
         let transfer = &writer.transfer;
         let Comparison {

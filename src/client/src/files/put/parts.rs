@@ -100,7 +100,8 @@ impl<'w> Parts<'w> {
             ..join_request(self.writer, self.file_id, &self.parts[first_joined..])
         };
         let new_chunks = segment.chunks.to_vec();
-        self.join(segment, request, false).await?;
+        self.join(Upload::new(self.writer, segment), request, false)
+            .await?;
 
         let joined = self.parts.drain(first_joined..);
         let chunks = joined.flat_map(|part| part.chunks).chain(new_chunks).collect();
@@ -119,8 +120,19 @@ impl<'w> Parts<'w> {
         hash: blake3::Hash,
         ending: Ending,
     ) -> Result<Outcome, DetailedError> {
+        self.finish_with(Upload::new(self.writer, segment), hash, ending)
+            .await
+    }
+
+    /// Like [`Self::finish`], for a segment whose upload may have begun.
+    pub(super) async fn finish_with(
+        &mut self,
+        segment: Upload<'w>,
+        hash: blake3::Hash,
+        ending: Ending,
+    ) -> Result<Outcome, DetailedError> {
         let earlier_chunks = self.parts.iter().flat_map(|part| &part.chunks);
-        let all_chunks = earlier_chunks.chain(segment.chunks.iter());
+        let all_chunks = earlier_chunks.chain(segment.file.chunks.iter());
         // Older coordinators refuse these fields.
         let can_keep = self.writer.limits.can_keep_attributes;
         let request = ComposeFileRequest {
@@ -152,11 +164,10 @@ impl<'w> Parts<'w> {
     /// Uploads a segment, and sends the request with it as the last source. This takes the place of the upload's commit.
     async fn join(
         &mut self,
-        segment: HashedFile,
+        mut upload: Upload<'w>,
         request: ComposeFileRequest,
         is_last: bool,
     ) -> Result<Outcome, DetailedError> {
-        let mut upload = Upload::new(self.writer, segment);
         let result = self.send_and_join(&mut upload, request, is_last).await;
         if result.is_err() {
             upload.abort().await;
@@ -192,9 +203,11 @@ impl<'w> Parts<'w> {
     }
 
     async fn send(&mut self, upload: &mut Upload<'w>) -> Result<(), DetailedError> {
-        // Two streams may have equal segments, and the first one to join its segment would end the upload of the other.
-        upload.set_apart();
-        upload.begin().await?;
+        if upload.plan.upload_id.is_empty() {
+            // Two streams may have equal segments, and the first one to join its segment would end the upload of the other.
+            upload.set_apart();
+            upload.begin().await?;
+        }
         self.keep_alive(upload.send()).await?
     }
 

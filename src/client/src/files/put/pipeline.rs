@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
@@ -19,7 +20,7 @@ use super::chunker::Chunker;
 use super::content::HashedFile;
 use super::local_files::{LocalFile, Source};
 use super::mirror::Healthy;
-use super::requests::Commit;
+use super::requests::{Commit, only};
 use super::upload::Upload;
 use super::writer::Writer;
 use crate::files::DetailedError;
@@ -78,6 +79,23 @@ pub(super) async fn store_all(
     let sending = pipeline.send_all(to_send, sent);
     let committing = pipeline.commit_all(to_commit);
     tokio::join!(biased; hashing, beginning, sending, committing);
+}
+
+/// Sends and commits one upload that has begun.
+pub(super) async fn complete(writer: &Writer, mut upload: Upload<'_>) -> Report {
+    let mut report = Report::default();
+    let pipeline = Pipeline {
+        writer,
+        healthy: &HashMap::new(),
+        report: Mutex::new(&mut report),
+    };
+    let commit = match upload.send().await {
+        Ok(()) => only(Upload::commit_all(writer, std::slice::from_ref(&upload)).await),
+        Err(error) => Err(error),
+    };
+    pipeline.finish(upload, commit).await;
+    report.sent = writer.sent.load(Ordering::Relaxed);
+    report
 }
 
 impl<'w> Pipeline<'w> {

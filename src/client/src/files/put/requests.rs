@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use tokio::time::{Instant, sleep};
 use zephyrfs_proto::coordinator::{
-    AbortUploadRequest, BeginUploadsRequest, CommitUploadsRequest, FileRecord, NewUpload, Refusal,
-    UploadChunk, UploadCommit,
+    AbortUploadRequest, BeginUploadsRequest, BeginUploadsResponse, CommitUploadsRequest, FileRecord,
+    NewUpload, Refusal, UploadChunk, UploadCommit,
 };
 
 use super::content::HashedFile;
@@ -27,7 +27,7 @@ const CHUNK_BYTES: usize = 120;
 const FILE_BYTES: usize = 400;
 
 /// Number of nodes that a request may avoid.
-const MAX_AVOIDED: usize = 100;
+pub(super) const MAX_AVOIDED: usize = 100;
 
 /// The coordinator's answer to a commit.
 pub(super) enum Commit {
@@ -51,6 +51,23 @@ pub(super) fn describe_chunks(chunks: &[Chunk]) -> Vec<UploadChunk> {
         size: chunk.size.cast_signed(),
     };
     chunks.iter().map(describe).collect()
+}
+
+/// Returns the plan or the refusal of each upload.
+pub(super) fn plans_of(response: BeginUploadsResponse) -> Vec<Result<Plan, Refusal>> {
+    let nodes = response.nodes.into_iter();
+    let addresses: HashMap<_, _> = nodes.map(|node| (node.node_id, node.address)).collect();
+    let addresses = Arc::new(addresses);
+    let results = response.results.into_iter().map(|result| match result.refusal {
+        Some(refusal) => Err(refusal),
+        None => Ok(Plan {
+            upload_id: result.upload_id,
+            copies: (result.copies as usize).max(1),
+            chunks: result.chunks,
+            addresses: Arc::clone(&addresses),
+        }),
+    });
+    results.collect()
 }
 
 /// Returns the result of a request for one file.
@@ -138,20 +155,8 @@ impl Writer {
             url,
             follows_unknown_outcome,
         } = self.transfer.api.begin_uploads(&request).await?;
-        let nodes = response.nodes.into_iter();
-        let addresses: HashMap<_, _> = nodes.map(|node| (node.node_id, node.address)).collect();
-        let addresses = Arc::new(addresses);
-        let results = response.results.into_iter().map(|result| match result.refusal {
-            Some(refusal) => Err(refusal),
-            None => Ok(Plan {
-                upload_id: result.upload_id,
-                copies: (result.copies as usize).max(1),
-                chunks: result.chunks,
-                addresses: Arc::clone(&addresses),
-            }),
-        });
         Ok(Answers {
-            results: results.collect(),
+            results: plans_of(response),
             url,
             follows_unknown_outcome,
         })

@@ -53,6 +53,15 @@ impl<'w> Upload<'w> {
         }
     }
 
+    /// Returns an upload that was begun with this nonce.
+    pub(super) fn begun(writer: &'w Writer, file: HashedFile, plan: Plan, nonce: Option<String>) -> Self {
+        Self {
+            plan,
+            nonce,
+            ..Self::new(writer, file)
+        }
+    }
+
     /// Makes this an upload of its own, which no equal one can end, and no later call can resume.
     pub(super) fn set_apart(&mut self) {
         if self.nonce.is_none() {

@@ -39,6 +39,28 @@ impl Writer {
         options: &StoreOptions,
         id: Option<&str>,
     ) -> Result<Self, TransferError> {
+        Self::check_options(options)?;
+        let transfer = Transfer::new(files);
+        let limits = limits(&transfer, id).await?;
+        Self::with_limits(transfer, options, limits)
+    }
+
+    /// Returns a writer that can only describe uploads until it [gets the limits](Self::set_limits) of a cluster with compositions.
+    pub(super) fn before_limits(files: &Files, options: &StoreOptions) -> Result<Self, TransferError> {
+        Self::check_options(options)?;
+        let assumed = UploadLimits {
+            can_compose: true,
+            ..UploadLimits::default()
+        };
+        Self::with_limits(Transfer::new(files), options, Some(assumed))
+    }
+
+    /// Takes the limits as the coordinator has sent them.
+    pub(super) fn set_limits(&mut self, limits: UploadLimits) {
+        self.limits = for_content(limits, self.key());
+    }
+
+    fn check_options(options: &StoreOptions) -> Result<(), TransferError> {
         if options.durability == Some(0) || !matches!(options.chunk_size, None | Some(1..=MAX_CHUNK)) {
             let rule = "the durability must be at least 1, and the chunk size 1 byte to 1 GiB";
             return Err(TransferError::Invalid(rule.to_owned()));
@@ -51,9 +73,15 @@ impl Writer {
             let rule = "with content-defined chunks, the chunk size must be 4 KiB to 32 MiB";
             return Err(TransferError::Invalid(rule.to_owned()));
         }
-        let transfer = Transfer::new(files);
-        let limits = limits(&transfer, id).await?;
-        let key = files.keys.for_writing();
+        Ok(())
+    }
+
+    fn with_limits(
+        transfer: Transfer,
+        options: &StoreOptions,
+        limits: Option<UploadLimits>,
+    ) -> Result<Self, TransferError> {
+        let key = transfer.files.keys.for_writing();
         if key.is_some() {
             require_compositions(limits.as_ref(), "encrypted files")?;
         }
@@ -120,23 +148,24 @@ impl Writer {
 }
 
 /// Returns the limits of uploads, optionally for one file; `None` if the cluster has no uploads yet.
-///
-/// The size of a chunk is given in bytes of content, which is less than the stored size if that is encrypted.
 pub(in crate::files) async fn limits(
     transfer: &Transfer,
     id: Option<&str>,
 ) -> Result<Option<UploadLimits>, ApiError> {
-    let mut limits = match transfer.api.upload_limits(id).await {
-        Ok(limits) => limits,
+    match transfer.api.upload_limits(id).await {
+        Ok(limits) => Ok(Some(for_content(limits, transfer.files.keys.for_writing()))),
         Err(error) if matches!(error.status(), Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT)) => {
-            return Ok(None);
+            Ok(None)
         }
-        Err(error) => return Err(error),
-    };
+        Err(error) => Err(error),
+    }
+}
+
+/// Gives the size of a chunk in bytes of content, which is less than the stored size if that is encrypted.
+fn for_content(mut limits: UploadLimits, key: Option<&EncryptionKey>) -> UploadLimits {
     let largest_stored = limits.max_chunk_size.unsigned_abs().min(MAX_CHUNK);
-    let key = transfer.files.keys.for_writing();
     limits.max_chunk_size = content_size(key, largest_stored).cast_signed();
-    Ok(Some(limits))
+    limits
 }
 
 /// Refuses a feature unless the cluster has compositions and metadata.

@@ -3,12 +3,10 @@
 
 use zephyrfs_cipher::key_id_of;
 use zephyrfs_proto::coordinator::FileSummary;
+use zephyrfs_proto::rest::UploadChecks;
 
 use crate::files::Transfer;
 use crate::{ApiError, StatusCode, TransferError};
-
-/// Number of files that show whether a folder is encrypted. A single `put` must not read a large folder.
-const SAMPLE: usize = 32;
 
 /// Returns true if a writer without a key must leave this file alone.
 pub fn is_encrypted(file: &FileSummary) -> bool {
@@ -78,7 +76,13 @@ impl Transfer {
         mut prefix: &str,
     ) -> Result<Option<String>, ApiError> {
         let sample = loop {
-            let sample = match self.api.files(prefix).with_page_size(SAMPLE).next_page().await {
+            let sample = match self
+                .api
+                .files(prefix)
+                .with_page_size(UploadChecks::KEY_SAMPLE)
+                .next_page()
+                .await
+            {
                 Ok(page) => page.map(|page| page.items).unwrap_or_default(),
                 Err(error) if is_refused_lookup(&error) => return Ok(None),
                 Err(error) => return Err(error),

@@ -9,6 +9,8 @@
 //! | a move replaces the entry of a folder | always | if the entry has no content | has no moves |
 //! | plain content replaces an encrypted file | with `--allow-unencrypted` | the same | the same |
 //! | a mirror exchanges encrypted files for plain ones | with `--allow-unencrypted` | has no mirrors | has no mirrors |
+//!
+//! A small upload skips the lookups of these rules if the coordinator's `UploadChecks` pass. A stricter rule needs a stricter check.
 
 mod encryption;
 mod moves;

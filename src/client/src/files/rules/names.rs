@@ -231,6 +231,24 @@ impl Files {
             None => Ok(()),
         }
     }
+
+    /// Checks that a new file with this id would not have the name of a stored folder. A file that has it already may be replaced.
+    ///
+    /// # Errors
+    /// `Rejected` or `Client`.
+    pub async fn refuse_name_of_folder(&self, id: &str) -> Result<(), TransferError> {
+        let is_folder = match self.exists(&format!("{id}/")).await {
+            // These credentials may only write.
+            Err(TransferError::Client(error)) if error.is_forbidden() => false,
+            exists => exists?,
+        };
+        if !is_folder || self.api().file_summary(id).await?.is_some() {
+            return Ok(());
+        }
+        Err(TransferError::Rejected(format!(
+            "{id}/ is a stored folder, so a file cannot have its name; use another name, such as {id}/NAME, or delete it first"
+        )))
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,84 @@
+//! Bodies of the requests with which a small transfer needs few round trips.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::NodeRecord;
+use crate::coordinator::{
+    BeginUploadsResponse, ChunkOnNode, FileRecord, IssueTicketsResponse, NewUpload, UploadLimits,
+};
+
+/// An upload that begins only if its checks pass.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[schema(examples(json!({
+    "upload": {"file_id": "notes/empty.txt", "file_name": "empty.txt", "file_size": 0, "file_hash": "abc"},
+    "checks": {"has_free_name": true},
+})))]
+pub struct BeginCheckedUploadRequest {
+    pub upload: NewUpload,
+    /// Nodes that the client cannot use. Others take their place.
+    #[serde(default)]
+    pub avoid_nodes: Vec<String>,
+    #[serde(default)]
+    pub checks: UploadChecks,
+}
+
+/// What a client would otherwise look up before an upload. A check that the coordinator does not know is an error.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct UploadChecks {
+    /// No file has the name of one of its folders, and no folder has its name.
+    pub has_free_name: bool,
+    /// No file has its id.
+    pub is_new: bool,
+    /// No encrypted file has its id.
+    pub spares_encrypted: bool,
+    /// The id of some entry starts with this text.
+    pub used_prefix: Option<String>,
+    /// The first 32 files in its folder, or in the nearest one around it that has any, need only the keys with these ids.
+    pub known_keys: Option<Vec<String>>,
+}
+
+impl UploadChecks {
+    /// Number of files that show whether a folder is encrypted. A single upload must not read a large folder.
+    pub const KEY_SAMPLE: usize = 32;
+}
+
+/// The result of an upload's checks, and of its begin.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct BeginCheckedUploadResponse {
+    /// The limits for this file.
+    pub limits: UploadLimits,
+    /// The check that has not passed, or `limits`. Nothing was begun then. Null if all have passed.
+    #[schema(required)]
+    pub failed_check: Option<String>,
+    /// Null unless all checks have passed.
+    #[schema(required)]
+    pub begun: Option<BeginUploadsResponse>,
+    /// Tickets to write the first chunk. Null if none are needed, or if the client must ask for them.
+    #[schema(required)]
+    pub tickets: Option<ChunkTickets>,
+}
+
+/// A file with all that is needed to read its first chunk.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct FileAccess {
+    pub success: bool,
+    pub message: String,
+    /// Null if the file is unknown.
+    #[schema(required)]
+    pub file_info: Option<FileRecord>,
+    /// The nodes of its first chunk. Empty if the client must ask for them.
+    pub nodes: Vec<NodeRecord>,
+    /// Tickets to read that chunk. Null if the client must ask for them.
+    #[schema(required)]
+    pub tickets: Option<ChunkTickets>,
+}
+
+/// Tickets that come with another response.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ChunkTickets {
+    /// The chunk and the node of each ticket.
+    pub chunks: Vec<ChunkOnNode>,
+    pub issued: IssueTicketsResponse,
+}

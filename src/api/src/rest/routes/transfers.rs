@@ -1,0 +1,223 @@
+//! Routes that do the work of several others, so that a small transfer needs few round trips.
+
+use axum::extract::State;
+use axum::http::StatusCode;
+use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_core::row::route::is_encrypted;
+use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_proto::coordinator::{
+    BeginUploadsResponse, ChunkOnNode, GetFileInfoResponse, IssueTicketsRequest, IssueTicketsResponse,
+};
+use zephyrfs_proto::rest::{
+    BeginCheckedUploadRequest, BeginCheckedUploadResponse, ChunkTickets, FileAccess, NodeRecord,
+};
+use zephyrfs_service::{At, RequestContext};
+use zephyrfs_tls::ChunkOperation;
+
+use super::nodes::listed_record;
+use super::uploads::limits_of_rest;
+use crate::convert::Convert;
+use crate::response_message::RejectionMessage;
+use crate::rest::api_error::ApiError;
+use crate::rest::dto::{ErrorBody, FileId};
+use crate::rest::request::{FreshnessParams, JsonBody, PathId, ReadContext, Rights, WriteContext};
+use crate::rest::response::{ApiResult, JsonResponse, respond_or_reject};
+use crate::rest::state::RestState;
+
+/// A chunk on more nodes comes without them, because each costs a signature.
+const MAX_NODES: usize = 8;
+
+pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
+    OpenApiRouter::default()
+        .routes(routes!(begin_checked))
+        .routes(routes!(file_access))
+}
+
+/// Check and begin an upload
+///
+/// Gets the limits, makes the checks, begins the upload, and issues the tickets for its first chunk. Each step needs the permission of
+/// its own route. Repeating the request is safe.
+#[utoipa::path(
+    post, path = "/api/v1/uploads/checked", operation_id = "begin_checked_upload", tag = "files",
+    request_body = BeginCheckedUploadRequest,
+    responses(
+        (status = 200, description = "The results of the checks and of the begin", body = BeginCheckedUploadResponse),
+        (status = 409, description = "The cluster's data version does not support uploads yet.", body = ErrorBody),
+    ),
+)]
+async fn begin_checked(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+    rights: Rights,
+    JsonBody(body): JsonBody<BeginCheckedUploadRequest>,
+) -> ApiResult<BeginCheckedUploadResponse> {
+    let BeginCheckedUploadRequest {
+        upload,
+        avoid_nodes,
+        checks,
+    } = body;
+    let files = &state.service.files;
+    let file_id = upload.file_id.clone();
+    let reading = rights.for_read("GetUploadLimits", None, &context).await?;
+    let At { index, value: limits } = files.upload_limits(file_id.clone(), reading).await?;
+    let limits = limits_of_rest(limits, &state);
+    let failed_check = if upload.file_size > limits.max_file_size || !limits.can_compose {
+        Some("limits")
+    } else {
+        let listing = rights.for_read("ListFiles", Some(index), &context).await?;
+        files.failed_check(&file_id, &checks, &listing).await?
+    };
+    let mut response = BeginCheckedUploadResponse {
+        limits,
+        failed_check: failed_check.map(str::to_owned),
+        ..BeginCheckedUploadResponse::default()
+    };
+    if failed_check.is_some() {
+        return Ok(JsonResponse::ok(Some(index), response));
+    }
+
+    let first_chunk = upload.chunks.first().map(|chunk| chunk.hash.clone());
+    let results = files
+        .begin_uploads(vec![upload], avoid_nodes, context.clone())
+        .await?;
+    let index = results.index();
+    let begun = BeginUploadsResponse::convert(results);
+    if let Some(chunk_id) = first_chunk {
+        let chunks = places_to_write(&begun, &file_id, &chunk_id);
+        let issuing = issue(&state, &rights, &context, ChunkOperation::Write, chunks);
+        response.tickets = optional(issuing.await).flatten();
+    }
+    response.begun = Some(begun);
+    Ok(JsonResponse::ok(index, response))
+}
+
+/// Returns the nodes of an upload's first chunk that want a ticket.
+fn places_to_write(begun: &BeginUploadsResponse, file_id: &str, chunk_id: &str) -> Vec<ChunkOnNode> {
+    let Some(upload) = begun.results.first() else {
+        return Vec::new();
+    };
+    let targets = upload.chunks.first().into_iter();
+    let wants_ticket = |id: &&String| {
+        let mut nodes = begun.nodes.iter();
+        nodes.any(|node| node.node_id == **id && is_encrypted(&node.address))
+    };
+    targets
+        .flat_map(|targets| targets.stored.iter().chain(&targets.assigned))
+        .filter(wants_ticket)
+        .map(|node| ChunkOnNode {
+            chunk_id: chunk_id.to_owned(),
+            node_id: node.clone(),
+            file_id: file_id.to_owned(),
+            upload_id: upload.upload_id.clone(),
+        })
+        .collect()
+}
+
+/// Get a file in order to read it
+///
+/// Also returns the nodes and the tickets for its first chunk, if the caller may have them.
+#[utoipa::path(
+    get, path = "/api/v1/files/{id}/access", operation_id = "get_file_access", tag = "files",
+    params(("id" = FileId, Path, description = "Id of the file"), FreshnessParams),
+    responses(
+        (status = 200, description = "The file with its chunks", body = FileAccess),
+        (status = 404, description = "The file is unknown.", body = FileAccess),
+    ),
+)]
+async fn file_access(
+    State(state): State<RestState>,
+    PathId(file): PathId,
+    ReadContext(context): ReadContext,
+    rights: Rights,
+) -> ApiResult<FileAccess> {
+    let At { index, value } = match state.service.files.file(file, context.clone()).await {
+        Ok(found) => found,
+        Err(error) => return respond_or_reject(StatusCode::OK, Err(error), |access| access),
+    };
+    let mut access = FileAccess {
+        success: true,
+        message: "File found".to_owned(),
+        file_info: GetFileInfoResponse::convert(value).file_info,
+        ..FileAccess::default()
+    };
+    let chunks = places_to_read(&access);
+    if let Some(nodes) = optional(describe_nodes(&state, &rights, &context, index, &chunks).await) {
+        access.nodes = nodes;
+        let issuing = issue(&state, &rights, &context, ChunkOperation::Read, chunks);
+        access.tickets = optional(issuing.await).flatten();
+    }
+    Ok(JsonResponse::ok(Some(index), access))
+}
+
+fn places_to_read(access: &FileAccess) -> Vec<ChunkOnNode> {
+    let Some(file) = &access.file_info else {
+        return Vec::new();
+    };
+    let Some(chunk) = file.chunks.first() else {
+        return Vec::new();
+    };
+    let place = |node: &String| ChunkOnNode {
+        chunk_id: chunk.chunk_id.clone(),
+        node_id: node.clone(),
+        file_id: file.file_id.clone(),
+        upload_id: String::new(),
+    };
+    chunk.stored_at_nodes.iter().map(place).collect()
+}
+
+async fn describe_nodes(
+    state: &RestState,
+    rights: &Rights,
+    request: &RequestContext,
+    seen: AppliedIndex,
+    places: &[ChunkOnNode],
+) -> Result<Vec<NodeRecord>, ApiError> {
+    let mut records = Vec::new();
+    if (1..=MAX_NODES).contains(&places.len()) {
+        let context = rights.for_read("ListNodes", Some(seen), request).await?;
+        for place in places {
+            let node = state.service.nodes.node(place.node_id.clone(), context.clone());
+            records.push(listed_record(node.await?.value, &context.scope));
+        }
+    }
+    Ok(records)
+}
+
+async fn issue(
+    state: &RestState,
+    rights: &Rights,
+    request: &RequestContext,
+    operation: ChunkOperation,
+    chunks: Vec<ChunkOnNode>,
+) -> Result<Option<ChunkTickets>, ApiError> {
+    if !(1..=MAX_NODES).contains(&chunks.len()) {
+        return Ok(None);
+    }
+    let context = rights.for_read("IssueTickets", None, request).await?;
+    let wanted = IssueTicketsRequest {
+        operation: operation.as_str().to_owned(),
+        chunks: chunks.clone(),
+        ..IssueTicketsRequest::default()
+    };
+    let issued = state.service.access.issue_tickets(wanted, context).await?;
+    Ok(Some(ChunkTickets {
+        chunks,
+        issued: IssueTicketsResponse::convert(issued.value),
+    }))
+}
+
+/// A client that lacks an addition asks its own route for it, and gets the error there.
+fn optional<T>(addition: Result<T, ApiError>) -> Option<T> {
+    addition
+        .inspect_err(|error| tracing::debug!(?error, "A response lacks its nodes or tickets"))
+        .ok()
+}
+
+impl RejectionMessage for FileAccess {
+    fn rejection(message: String) -> Self {
+        Self {
+            message,
+            ..Self::default()
+        }
+    }
+}
