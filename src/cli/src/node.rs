@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use zephyrfs_client::api::{ApiCall, Json};
-use zephyrfs_proto::capability::ZONE;
+use zephyrfs_proto::capability::{AWAY_FOR, TRAFFIC, TRAFFIC_EXHAUSTED, TRAFFIC_RESERVE, ZONE};
 use zephyrfs_proto::coordinator::NodeStats;
 use zephyrfs_proto::rest::{CheckStopResponse, NodeRecord, NodeRoute, NodeStateResponse, Success};
 
@@ -348,6 +348,26 @@ fn render_route(route: &NodeRoute) -> String {
     display::text(&format!("{} ({}): {evidence}", route.address, route.kind))
 }
 
+/// Explains the capabilities by which an owner takes the node away.
+fn render_terms(node: &NodeRecord) -> Vec<(&'static str, String)> {
+    let value = |key| node.capabilities.get(key).map(String::as_str);
+    let seconds = value(AWAY_FOR).and_then(|seconds| seconds.parse().ok());
+    let sleep = seconds.filter(|seconds| *seconds > 0).map(|seconds| {
+        let span = display::duration(seconds);
+        (
+            "May sleep",
+            format!("for {span}, if coordinator.max_away allows that"),
+        )
+    });
+    let traffic = match value(TRAFFIC) {
+        Some(TRAFFIC_RESERVE) => Some("nearly used up; it takes no chunks, and sends only last copies"),
+        Some(TRAFFIC_EXHAUSTED) => Some("used up; it refuses reads, so its copies do not count"),
+        _ => None,
+    };
+    let traffic = traffic.map(|text| ("Monthly traffic", text.to_owned()));
+    sleep.into_iter().chain(traffic).collect()
+}
+
 fn render_node(node: &NodeRecord) -> String {
     let capabilities: Vec<_> = node
         .capabilities
@@ -373,6 +393,7 @@ fn render_node(node: &NodeRecord) -> String {
             display::optional(node.last_heartbeat.as_deref()),
         ),
     ]);
+    fields.extend(render_terms(node));
     if let Some(drained) = node.drained {
         let word = if drained {
             "yes; it can be switched off"

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use crate::encoding::Version;
 use crate::id::NodeId;
 use crate::repair::BrakePolicy;
 use crate::row::capability::{ADDRESS_CHECKS, CHUNKS_HTTP, JOINED, PUBLIC_IP, RELAY_PREFIX, VERIFIES};
@@ -10,8 +11,8 @@ use crate::row::{
     AfterDrain, Cause, ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, Drain, HeartbeatRow,
     NodeRow, NodeStats, ObservedState, Reach, Usage,
 };
-use crate::units::{ByteSize, Millis, Timestamp};
-use crate::{NodeMap, NodeMapInput};
+use crate::units::{AppliedIndex, ByteSize, Millis, Timestamp};
+use crate::{Context, NodeMap, NodeMapInput};
 
 /// Time of all node maps.
 pub(crate) const NOW: Timestamp = Timestamp::from_millis(1_000_000_000);
@@ -87,6 +88,12 @@ pub(crate) fn volunteer(id: &str, public_ip: &str, routes: &[(&str, &str)]) -> T
 impl TestNode {
     pub(crate) fn capability(mut self, key: &str, value: &str) -> Self {
         self.row.capabilities.insert(key.to_owned(), value.to_owned());
+        let context = Context {
+            index: AppliedIndex::default(),
+            now: seconds_ago(1_000),
+            version: Version::DIRECTORY,
+        };
+        self.row.disk.terms = self.row.disk.terms.declared(&self.row.capabilities, &context);
         self
     }
 

@@ -240,9 +240,38 @@ async fn assert_plain_address_is_refused(cluster: &Cluster, id: &str, token: &st
     assert!(error.to_string().contains("must begin with https://"), "{error}");
 }
 
+async fn assert_node_controls_only_itself(cluster: &Cluster, id: &str, as_node: &str) {
+    let shell = &cluster.shell;
+    let why = shell.ask(&format!("coordinator why node {id}")).await;
+    assert!(why.contains("it may sleep for 3days"), "{why}");
+    shell
+        .ask(&format!("{as_node} node maintenance {id} --for 1h"))
+        .await;
+    shell.ask(&format!("{as_node} node activate {id}")).await;
+    shell.ask(&format!("coordinator node drain {id} --force")).await;
+    shell.ask(&format!("{as_node} node drain-status {id}")).await;
+    for command in [
+        format!("activate {id}"),
+        format!("cancel-drain {id}"),
+        format!("drain-status {id} --chunks 1"),
+        "drain-status other".to_owned(),
+        "maintenance other --for 1h".to_owned(),
+    ] {
+        let error = shell.run(&format!("{as_node} node {command}")).await.unwrap_err();
+        assert!(error.contains("forbidden"), "{command}: {error}");
+    }
+    shell.ask(&format!("coordinator node activate {id}")).await;
+}
+
 async fn join_revoke_and_join_again(database: Option<&str>) {
     let cluster = Cluster::start(1, database).await;
-    let invitation = cluster.shell.invite("--zone attic").await;
+    let invitation = cluster.shell.invite("--zone attic --away-for 3d").await;
+    let error = cluster
+        .shell
+        .run("coordinator node invite --away-for 8d")
+        .await
+        .unwrap_err();
+    assert!(error.contains("coordinator.max_away"), "{error}");
     let mut store = join(&invitation).await;
     let (id, token) = (store.id().to_owned(), token_of(&store));
     cluster.put(1).await;
@@ -276,6 +305,7 @@ async fn join_revoke_and_join_again(database: Option<&str>) {
         assert!(error.contains("forbidden"), "{command}: {error}");
     }
     assert_plain_address_is_refused(&cluster, &id, &token).await;
+    assert_node_controls_only_itself(&cluster, &id, &as_node).await;
     let (chunk, copy) = store.chunks().pop_first().unwrap();
     for command in ["show", "explain"] {
         assert!(

@@ -4,6 +4,8 @@
 //! limits on tasks and bandwidth. A [`Finding`] tells the caller when to plan a chunk again.
 
 mod targets;
+#[cfg(test)]
+mod tests;
 mod trim;
 
 use std::collections::BTreeMap;

@@ -134,7 +134,7 @@ impl NodeRow {
         }
     }
 
-    /// Returns true if the node keeps returning from long absences that nobody has declared.
+    /// Returns true if the node keeps returning from long absences without having declared any sleep.
     pub fn seems_to_sleep(&self, now: Timestamp) -> bool {
         let terms = &self.disk.terms;
         terms.long_absences >= HABIT && !terms.may_sleep() && now.since(self.contact.since) <= HABIT_GAP
@@ -156,3 +156,6 @@ impl NodeRow {
         terms
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -307,11 +307,44 @@ fn rows_of_the_directory() -> Vec<Row> {
     ]
 }
 
+fn rows_of_terms() -> Vec<Row> {
+    let with = |node| healthy().node(node);
+    let laptop = || store("a").capability("away-for", "3600");
+    let mut returning = store("a").disk(|disk| disk.terms.long_absences = 3);
+    returning.row.contact.since = seconds_ago(100);
+    vec![
+        row(with(laptop()), []),
+        row(
+            with(laptop().silent_for(3_599)),
+            ["nodes_asleep, 1: Storage nodes are asleep or paused, as announced: a"],
+        ),
+        row(
+            with(laptop().silent_for(3_600)),
+            ["nodes_dead, 1: Storage nodes are inactive: a"],
+        ),
+        row(
+            with(store("a").capability("traffic", "reserve")),
+            ["nodes_in_reserve, 1: Storage nodes keep the rest of their monthly traffic for last copies: a"],
+        ),
+        row(
+            with(store("a").capability("traffic", "exhausted")),
+            [
+                "nodes_out_of_traffic, 1: Storage nodes have used up their monthly traffic, and refuse reads: a",
+            ],
+        ),
+        row(
+            with(returning),
+            ["nodes_keep_returning, 1: Storage nodes keep returning from long absences: a"],
+        ),
+    ]
+}
+
 fn all_rows() -> impl Iterator<Item = Row> {
     let tables = [
         rows_of_files(),
         rows_of_the_cluster(),
         rows_of_nodes(),
+        rows_of_terms(),
         rows_of_uploads(),
         rows_of_the_directory(),
     ];

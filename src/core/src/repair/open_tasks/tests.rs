@@ -158,3 +158,24 @@ fn node_is_blamed_only_for_a_copy_that_it_could_have_fetched() {
     row.home = None;
     assert!(!could_fetch(&row, &"a".into(), &four_stores([])));
 }
+
+#[test]
+fn copy_gets_the_time_that_rate_limits_require() {
+    // The transfer takes 1,000 seconds.
+    let slow_source = four_stores([store("b").capability("upload-rate", "1")]);
+    let slow_target = four_stores([store("a").capability("download-rate", "1")]);
+    for (nodes, reason, age, expected) in [
+        (&slow_source, TaskReason::LastCopy, 3_999, Renew),
+        (&slow_source, TaskReason::LastCopy, 4_000, Abandon),
+        (&slow_target, TaskReason::UnderTarget, 3_999, Renew),
+        (&slow_target, TaskReason::LastCopy, 3_999, Abandon),
+    ] {
+        let task = TaskRow {
+            reason,
+            created_at: seconds_ago(age),
+            ..from_b(Replicate, MAX_ATTEMPTS)
+        };
+        let open = review(&[&task], nodes, &mut SlowNodes::default(), NOW);
+        assert_eq!(action(&open), expected, "{reason:?}, {age}");
+    }
+}

@@ -17,6 +17,10 @@ import { state } from "./state.js";
 const SECTIONS = {
   nodes_dead: "#nodes",
   nodes_in_doubt: "#nodes",
+  nodes_asleep: "#nodes",
+  nodes_out_of_traffic: "#nodes",
+  nodes_in_reserve: "#nodes",
+  nodes_keep_returning: "#nodes",
   nodes_unreachable: "#nodes",
   shared_address: "#nodes",
   shared_id: "#nodes",

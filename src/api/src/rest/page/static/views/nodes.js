@@ -207,9 +207,12 @@ export function nodeState(node) {
   if (node.status === "inactive") {
     const heard = instant(node.last_heartbeat);
     const age = heard && `last heartbeat ${duration((serverNow() - heard) / 1000, 1)} ago`;
-    return html`<span title=${age || nothing}>${badge("inactive")}</span>`;
+    const label = node.capabilities["away-for"] ? "inactive, may sleep" : "inactive";
+    return html`<span title=${age || nothing}>${badge("inactive", label)}</span>`;
   }
   if (node.drained) return badge("good", "drained");
   if (node.held_until) return badge("warning", "unstable");
+  if (node.status === "active" && node.capabilities.traffic === "exhausted") return badge("notice", "out of traffic");
+  if (node.status === "active" && node.capabilities.traffic === "reserve") return badge("notice", "low on traffic");
   return badge(node.status);
 }
