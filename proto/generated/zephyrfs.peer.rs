@@ -351,6 +351,9 @@ pub struct GreetReply {
     pub applied_index: u64,
     #[prost(uint64, tag = "7")]
     pub membership_index: u64,
+    /// Its minimum election timeout in effect. 0 before 0.19.
+    #[prost(uint32, tag = "8")]
+    pub election_timeout_ms: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FormRequest {

@@ -1,13 +1,14 @@
 //! Measuring the round trips to the other replicas.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_proto::peer::GreetRequest;
 
 use super::RaftEngine;
-use crate::peers::{MAX_MEASURED, PROBE_INTERVAL};
+use crate::peers::{MAX_MEASURED, PROBE_INTERVAL, ProbeAnswer};
 
 impl<R: AsyncRuntime> RaftEngine<R> {
     /// Starts a task that measures all members until the engine is dropped.
@@ -40,8 +41,11 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             let reply = R::timeout(MAX_MEASURED, service.greet(GreetRequest { sender: None })).await;
             let Some(engine) = engine.upgrade() else { return };
             let meter = engine.log.meter();
-            let round_trip = matches!(reply, Ok(Ok(_))).then(|| meter.since(started));
-            if engine.timeouts.end_probe(&address, round_trip, meter.now()) {
+            let answer = reply.ok().and_then(Result::ok).map(|reply| ProbeAnswer {
+                round_trip: meter.since(started),
+                election_timeout: Duration::from_millis(reply.election_timeout_ms.into()),
+            });
+            if engine.timeouts.end_probe(&address, answer, meter.now()) {
                 engine.probe(address);
             }
             engine.update_timeouts();

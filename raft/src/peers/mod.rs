@@ -25,6 +25,6 @@ pub(crate) use network::PeerNetwork;
 pub(crate) use routes::Routes;
 pub(crate) use snapshots::LASTING_STALL;
 pub use timeouts::DEFAULT_ELECTION;
-pub(crate) use timeouts::{MAX_MEASURED, PROBE_INTERVAL, Timeouts};
+pub(crate) use timeouts::{MAX_MEASURED, PROBE_INTERVAL, ProbeAnswer, Timeouts};
 pub(crate) use transport::UnreachablePeer;
 pub use transport::{ConnectionPurpose, NoTransport, Transport};

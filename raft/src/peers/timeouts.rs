@@ -36,6 +36,12 @@ const MAX_RESERVE: Duration = Duration::from_secs(2);
 /// Limits the measured part of a keepalive timeout, so that a dead connection is replaced soon.
 const MAX_KEEPALIVE_EXTENSION: Duration = Duration::from_secs(7);
 
+/// Heartbeats within the shortest election timeout of all replicas, unless more are configured.
+const HEARTBEATS_PER_ELECTION: u32 = 4;
+
+/// A restarted replica has the timeouts of a LAN until it has measured its peers. It must get a heartbeat within them.
+const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(330);
+
 /// Keepalive timeout while megabytes of a snapshot are queued.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -48,12 +54,22 @@ pub(crate) struct Timeouts {
     election: Mutex<(Duration, Duration)>,
 }
 
+/// What a probe has learned about a peer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ProbeAnswer {
+    pub(crate) round_trip: Duration,
+    /// The peer's own minimum election timeout; zero if its release does not say.
+    pub(crate) election_timeout: Duration,
+}
+
 /// Measurements of one peer. Times count from the start of the engine.
 #[derive(Debug, Default)]
 struct Line {
     round_trips: VecDeque<Duration>,
     /// Election timeout that suits these round trips.
     timeout: Duration,
+    /// As in the last [`ProbeAnswer`].
+    election_timeout: Duration,
     is_probing: bool,
     probed_at: Duration,
     answered_at: Option<Duration>,
@@ -115,16 +131,17 @@ impl Timeouts {
     }
 
     /// Records the result of a measurement. Returns true for the peer's first answer, which has no effect without a second.
-    pub(crate) fn end_probe(&self, address: &str, round_trip: Option<Duration>, now: Duration) -> bool {
+    pub(crate) fn end_probe(&self, address: &str, answer: Option<ProbeAnswer>, now: Duration) -> bool {
         let mut lines = self.lines.lock();
         let Some(line) = lines.get_mut(address) else {
             return false;
         };
         line.is_probing = false;
-        let Some(round_trip) = round_trip else {
+        let Some(answer) = answer else {
             return false;
         };
-        line.record(round_trip);
+        line.record(answer.round_trip);
+        line.election_timeout = answer.election_timeout;
         line.answered_at.replace(now).is_none()
     }
 
@@ -171,6 +188,20 @@ impl Timeouts {
         self.extend_for(address, self.configured.1)
     }
 
+    /// Interval of the leader's heartbeats. Frequent ones only cost traffic while every replica has measured long delays.
+    pub(crate) fn heartbeat_interval(&self) -> Duration {
+        if self.configured != DEFAULT_ELECTION {
+            return self.heartbeat;
+        }
+        let own = self.election().0;
+        let lines = self.lines.lock();
+        // A peer that has been silent for long is not waiting for heartbeats.
+        let peers = lines.values().filter(|line| line.answered_at.is_some());
+        let shortest = peers.map(|line| line.election_timeout).fold(own, Duration::min);
+        let sufficient = (shortest / HEARTBEATS_PER_ELECTION).min(MAX_HEARTBEAT_INTERVAL);
+        self.heartbeat.max(sufficient)
+    }
+
     /// Timeout of a heartbeat. The next one is sent only afterwards, and must arrive before the peer starts an election.
     pub(crate) fn heartbeat(&self, address: &str) -> Duration {
         let mut shortest_election = self.configured.0;
@@ -209,6 +240,13 @@ mod tests {
         Duration::from_millis(millis)
     }
 
+    const fn answer(round_trip: u64, election_timeout: u64) -> Option<ProbeAnswer> {
+        Some(ProbeAnswer {
+            round_trip: ms(round_trip),
+            election_timeout: ms(election_timeout),
+        })
+    }
+
     fn voters() -> [String; 2] {
         ["b".to_owned(), "c".to_owned()]
     }
@@ -219,7 +257,7 @@ mod tests {
         for (voter, round_trips) in voters().iter().zip(round_trips) {
             for millis in round_trips {
                 assert!(timeouts.begin_probe(voter, Duration::ZERO));
-                timeouts.end_probe(voter, Some(ms(*millis)), Duration::ZERO);
+                timeouts.end_probe(voter, answer(*millis, 2_000), Duration::ZERO);
             }
         }
         timeouts.update(&voters(), Duration::ZERO);
@@ -264,6 +302,22 @@ mod tests {
     fn heartbeats_keep_their_pace_if_the_election_timeout_is_fixed() {
         let timeouts = measured((ms(300), ms(500)), [&[40, 40]; 2]);
         assert_eq!(timeouts.heartbeat("b"), ms(200));
+    }
+
+    #[test]
+    fn heartbeats_slow_down_only_as_far_as_every_replica_allows() {
+        for (election, round_trip, timeout_of_peer, expected) in [
+            (DEFAULT_ELECTION, 40, 2_000, 330),
+            (DEFAULT_ELECTION, 40, 800, 200),
+            // An older release.
+            (DEFAULT_ELECTION, 40, 0, 60),
+            (DEFAULT_ELECTION, 1, 2_000, 60),
+            ((ms(2_000), ms(3_000)), 40, 2_000, 60),
+        ] {
+            let timeouts = measured(election, [&[round_trip; 2]; 2]);
+            timeouts.end_probe("c", answer(round_trip, timeout_of_peer), Duration::ZERO);
+            assert_eq!(timeouts.heartbeat_interval(), ms(expected), "{timeouts:?}");
+        }
     }
 
     #[test]

@@ -134,6 +134,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             found: self.join_status.discovered(),
             leader_address: self.leader().map(|leader| leader.address).unwrap_or_default(),
             stored_index,
+            election_timeout_ms: u32::try_from(self.timeouts.election().0.as_millis()).unwrap_or(u32::MAX),
         }
     }
 

@@ -63,6 +63,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                 backoff: TakeoverBackoff::default(),
                 attempts: None,
             };
+            let mut since_heartbeat = Duration::ZERO;
             loop {
                 R::sleep(interval).await;
                 let Some(engine) = engine.upgrade() else { return };
@@ -73,8 +74,12 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                     if engine.stalls.own() >= engine.stall_timeout() {
                         engine.report_stall();
                     }
-                    // Fails only when the Raft task has ended, which `failure` reports.
-                    drop(engine.raft.trigger().heartbeat().await);
+                    since_heartbeat += interval;
+                    if since_heartbeat + interval > engine.timeouts.heartbeat_interval() {
+                        since_heartbeat = Duration::ZERO;
+                        // Fails only when the Raft task has ended, which `failure` reports.
+                        drop(engine.raft.trigger().heartbeat().await);
+                    }
                 } else {
                     monitor.is_stall_logged = false;
                     engine.stalls.own_ms.store(0, Ordering::Relaxed);
