@@ -67,6 +67,8 @@ pub fn choose_verifier<'a>(
     usual
         .filter(|_| is_usual)
         .or_else(|| preferred.and_then(|_| well_suited()))
+        // A holder that remains would vouch for its own copy.
+        .or_else(|| preferred.filter(is_able))
         .or_else(|| others().next())
 }
 
@@ -109,4 +111,24 @@ pub fn addresses_to_test<'a>(
             node.kind().can_be_verified() && node.serves_reads() && node.disk.reach.doubts_address()
         })
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::choose_verifier;
+    use crate::id::NodeId;
+    use crate::row::CopyState::Stored;
+    use crate::test_nodes::{chunk, four_stores};
+
+    #[test]
+    fn holder_verifies_a_deletion_only_if_no_other_node_can() {
+        let nodes = four_stores([]);
+        let row = chunk(&["a", "b", "c", "d"].map(|id| (id, Stored)));
+        let leaving = NodeId::from("c");
+        for seed in (0..16).map(|number| number << 32 | number) {
+            let chosen = choose_verifier(&row, Some(&leaving), &nodes, seed, |_| true);
+            assert_eq!(chosen, Some(&leaving), "{seed}");
+            assert!(choose_verifier(&row, Some(&leaving), &nodes, seed, |id| *id != leaving).is_some());
+        }
+    }
 }
