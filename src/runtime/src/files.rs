@@ -66,6 +66,10 @@ pub trait OpenFile: Debug + Send {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()>;
     fn sync(&self) -> io::Result<()>;
+    /// Makes the next reads come from the disk instead of the page cache.
+    fn forget_cached(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Identifies the file system.
     fn file_system(&self) -> Option<u64> {
         None
@@ -141,6 +145,11 @@ impl OpenFile for File {
 
     fn sync(&self) -> io::Result<()> {
         self.sync_data()
+    }
+
+    #[cfg(target_os = "linux")]
+    fn forget_cached(&self) -> io::Result<()> {
+        Ok(rustix::fs::fadvise(self, 0, None, rustix::fs::Advice::DontNeed)?)
     }
 
     fn file_system(&self) -> Option<u64> {

@@ -50,6 +50,8 @@ pub struct DiskState {
     pub syncs_only_files: bool,
     /// Reading content fails with this error.
     pub read_error: Option<Errno>,
+    /// Content is good only in the page cache: reading it fails once a program has bypassed that.
+    pub fails_below_cache: bool,
     /// Listing a directory fails with this error.
     pub list_error: Option<Errno>,
     /// Number of changes and syncs so far.
@@ -361,6 +363,14 @@ impl OpenFile for Handle {
                 .unwrap_or_default(),
             buffer,
         )
+    }
+
+    fn forget_cached(&self) -> io::Result<()> {
+        let mut disk = self.disk.state();
+        if disk.fails_below_cache {
+            disk.read_error = Some(Errno::IO);
+        }
+        Ok(())
     }
 
     fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()> {

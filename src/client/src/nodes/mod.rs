@@ -519,6 +519,17 @@ impl NodeClient {
             .await
     }
 
+    /// Like [`Self::get`], and asks the node to read from its disk instead of a cache, as it does for a challenge.
+    ///
+    /// # Errors
+    /// [`NodeError`].
+    #[doc(hidden)]
+    pub async fn get_from_disk(&self, address: &str, chunk: &str) -> Result<Download, NodeError> {
+        let header = ("cache-control", "no-cache".to_owned());
+        self.get_with(address, chunk, 0, &ChunkPart::Whole, &[header])
+            .await
+    }
+
     /// The node may read all `size` bytes from its disk before it answers.
     async fn get_with(
         &self,

@@ -99,10 +99,14 @@ pub(super) async fn get(
     let text = |name: &str| headers.get(name)?.to_str().ok();
     let range = text(header::RANGE.as_str());
     let is_whole = range.is_none();
-    let opened = state
-        .node
-        .open(id, move |reader| Opened::of(reader, is_whole))
-        .await?;
+    let is_proof = text(CHALLENGE).is_some() || text(header::CACHE_CONTROL.as_str()) == Some("no-cache");
+    let open = move |reader: ChunkReader| {
+        if is_proof && let Err(error) = reader.forget_cached() {
+            return Opened::Content(Err(error));
+        }
+        Opened::of(reader, is_whole)
+    };
+    let opened = state.node.open(id, open).await?;
     let reader = match opened.ok_or_else(ApiError::not_found)? {
         Opened::Reader(reader) => reader,
         Opened::Content(content) => {

@@ -68,7 +68,8 @@ impl ChunkFiles {
         let Some(mut reader) = self.read(id)? else {
             return Ok(None);
         };
-        reader.verify().map_err(DiskError::at(&self.path_of(id)))?;
+        let verified = reader.forget_cached().and_then(|()| reader.verify());
+        verified.map_err(DiskError::at(&self.path_of(id)))?;
         Ok(Some(reader.size()))
     }
 

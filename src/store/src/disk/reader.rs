@@ -40,6 +40,11 @@ impl ChunkReader {
         self.size
     }
 
+    /// Makes the reads come from the disk. Small chunks and the ends of large ones may otherwise be good only in the page cache.
+    pub(crate) fn forget_cached(&self) -> io::Result<()> {
+        self.file.forget_cached()
+    }
+
     /// Replaces the content of `part` with the next part, which is empty at the end.
     ///
     /// # Errors

@@ -220,6 +220,10 @@ impl OpenFile for Watched<Box<dyn OpenFile>> {
             })
     }
 
+    fn forget_cached(&self) -> io::Result<()> {
+        self.run(|file| file.forget_cached())
+    }
+
     fn file_system(&self) -> Option<u64> {
         self.run(|file| Ok(file.file_system())).ok()?
     }

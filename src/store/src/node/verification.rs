@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use zephyrfs_client::agent::Storage as _;
 use zephyrfs_client::{NodeClient, NodeError};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_proto::task::{Source, Task};
+use zephyrfs_proto::task::{REPLICATE, Source, Task};
 
 use super::challenges::{Examination, MAX_DOWNLOADED};
 use super::{ChunkError, Node};
@@ -169,7 +169,11 @@ async fn reader(node: &Node, source: &Source, task: &Task) -> Result<NodeClient,
 pub(super) async fn open(node: &Node, source: &Source, task: &Task) -> Result<MeteredDownload, NodeError> {
     let chunk = NodeClient::on_node(&task.chunk_id, &source.node_id);
     let nodes = reader(node, source, task).await?;
-    let download = nodes.get_sized(&source.address, &chunk, task.size).await?;
+    let download = if task.kind == REPLICATE {
+        nodes.get_sized(&source.address, &chunk, task.size).await?
+    } else {
+        nodes.get_from_disk(&source.address, &chunk).await?
+    };
     Ok(node.traffic.meter(download, &source.address))
 }
 

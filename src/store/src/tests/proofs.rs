@@ -72,3 +72,20 @@ async fn range_that_does_not_fit_the_chunk_gets_all_of_it() {
         assert!(to_bytes(response.into_body(), usize::MAX).await.unwrap() == large_content());
     }
 }
+
+#[tokio::test]
+async fn proofs_bypass_the_page_cache() {
+    let challenge = Challenge::new([1; 32]).to_string();
+    let challenging = [(PROVEN_RANGE, FIRST_LEAF), (CHALLENGE, &challenge)];
+    for (headers, is_proof) in [
+        (&[][..], false),
+        (&challenging, true),
+        (&[("cache-control", "no-cache")], true),
+    ] {
+        let (machine, mut api) = node_with_chunk();
+        machine.disk(0).state().fails_below_cache = true;
+        let response = get(&mut api, headers).await;
+        let is_sent = response.status().is_success() && to_bytes(response.into_body(), 60_000).await.is_ok();
+        assert_eq!(is_sent, !is_proof, "{headers:?}");
+    }
+}
