@@ -45,6 +45,10 @@ pub(crate) struct Args {
     /// Zone of this machine; chunks are read from the nearest working node
     #[arg(long, env = "GATEWAY_ZONE")]
     pub(crate) zone: Option<String>,
+    /// Send each chunk once, and have the nodes forward it to each other: always, never, or auto if this machine's uplink is
+    /// slower than theirs
+    #[arg(long, value_name = "WHEN", env = "GATEWAY_FORWARDING", default_value = "auto")]
+    pub(crate) forwarding: zephyrfs_client::Forwarding,
     /// Certificate for HTTPS, in PEM format. It is never shown to coordinators or nodes
     #[arg(
         long,

@@ -73,6 +73,7 @@ impl Gateway {
                 args.allow_unencrypted,
                 args.zone.clone(),
             )?
+            .with_forwarding(args.forwarding)
             .into(),
             secrets: Secrets::new(key),
             has_key_file: args.gateway_key.is_some(),

@@ -88,6 +88,13 @@ impl Proxy {
         })
     }
 
+    /// See [`Files::with_forwarding`].
+    #[must_use]
+    pub const fn with_forwarding(mut self, forwarding: crate::Forwarding) -> Self {
+        self.files.speeds.uplink.mode = forwarding;
+        self
+    }
+
     /// Learns new replicas and CAs for ever. Returns at once without TLS.
     pub async fn follow_cluster(&self) {
         self.replicas.follow().await;
