@@ -1,11 +1,13 @@
 //! Chunks on storage nodes. Callers choose another node if a request fails.
 
+mod batched;
 mod dialer;
 mod download;
 mod error;
 pub mod forwarding;
 mod joined;
 mod pools;
+mod request;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -14,25 +16,25 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, RANGE, RETRY_AFTER};
-use reqwest::{Body, Method, RequestBuilder, Response, StatusCode, Url};
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, RANGE, RETRY_AFTER};
+use reqwest::{Body, Method, Response, StatusCode};
 use tokio::time::{Instant, sleep, timeout};
-use zephyrfs_proto::batch::{self, Item};
+use zephyrfs_proto::batch;
 use zephyrfs_proto::coordinator::IssueTicketsResponse;
-use zephyrfs_runtime::text::ends_in_folder;
 use zephyrfs_tls::{ClientConfig, ClientFiles, Token};
 
-use crate::batches::{BatchKey, Batches, Lane};
+use crate::batches::Batches;
 use crate::error::ClientError;
 use crate::proofs::{CHALLENGE, Challenge, PROVEN_RANGE, ProvenRange};
 use crate::stall::{Stalls, Watch};
-use crate::transport::{Http, Transport, TransportError};
+use crate::transport::{Http, Transport};
 pub(crate) use download::ChunkPart;
 pub use download::Download;
 pub use error::NodeError;
 use forwarding::{FORWARD_TO, OpenForwarding, Stored, list_nodes};
 use joined::JoinedNodes;
 use pools::Pools;
+use request::NodeRequest;
 
 /// Default of the maximum time without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -52,9 +54,6 @@ const MIN_UPLOAD_RATE: u64 = 8 << 10;
 
 /// Minimum rate at which a node reads or syncs a chunk, in bytes per second.
 const MIN_DISK_RATE: u64 = 8 << 20;
-
-/// Longest time for a batch of reads. One chunk on a disk that hangs delays all of them.
-const READ_BATCH_TIME: Duration = Duration::from_secs(1);
 
 /// Largest upload that may use a connection that has been idle. It fits in the node's buffers.
 const MAX_SMALL_UPLOAD: u64 = 64 << 10;
@@ -306,42 +305,6 @@ impl NodeClient {
         self.accept(address, response).await
     }
 
-    /// Tries to read a small chunk, or to store `content`, in a batch.
-    async fn send_with_others(
-        &self,
-        address: &str,
-        chunk: &str,
-        content: Option<Bytes>,
-        wants_receipt: bool,
-    ) -> Result<Batched, NodeError> {
-        let (id, node) = split_node(chunk);
-        let route = self.route(address, "batch", node)?;
-        let is_write = content.is_some();
-        let lane = self.batches.enter(BatchKey {
-            url: route.url,
-            server_name: self.server_name.clone(),
-            shows_certificate: route.certified.is_some(),
-            is_write,
-        });
-        let authorization = route.ticket.map(|ticket| ticket.header().as_bytes().to_vec());
-        let item = Item {
-            chunk_id: id.to_owned(),
-            authorization: authorization.unwrap_or_default(),
-            content,
-            wants_receipt,
-        };
-        let http = route.certified.unwrap_or(&self.pools).lasting.clone();
-        let mut within = self.timeout / 4;
-        if !is_write {
-            within = within.min(READ_BATCH_TIME);
-        }
-        let reply = lane.send(item, http, within).await;
-        Ok(Batched {
-            response: reply.and_then(|reply| response_of(reply, wants_receipt)),
-            _lane: lane,
-        })
-    }
-
     async fn accept(&self, address: &str, mut response: Response) -> Result<Response, NodeError> {
         let status = response.status();
         if status.is_success() {
@@ -546,169 +509,5 @@ impl NodeClient {
         }
         let response = self.send(address, request, &watch).await?;
         Ok(Download::new(address, response, watch, part))
-    }
-
-    fn request(&self, method: Method, address: &str, chunk: &str) -> Result<NodeRequest<'_>, NodeError> {
-        let (id, node) = split_node(chunk);
-        let Route {
-            url,
-            certified,
-            ticket,
-        } = self.route(address, id, node)?;
-        let pools = certified.unwrap_or(&self.pools);
-        let mut builder = pools.fresh.client.request(method, url);
-        if let Some(ticket) = ticket {
-            builder = builder.header(AUTHORIZATION, ticket.header());
-        }
-        Ok(NodeRequest {
-            builder,
-            pools,
-            is_large: false,
-        })
-    }
-
-    /// The address comes from a node, and the id of the chunk from any user, so neither may choose the path.
-    fn route(&self, address: &str, id: &str, node: Option<&str>) -> Result<Route<'_>, NodeError> {
-        let scheme = if address.contains("://") { "" } else { "http://" };
-        let base = Url::parse(&format!("{scheme}{address}")).ok();
-        let base = base.filter(|url| matches!(url.scheme(), "http" | "https") && ends_in_folder(address));
-        let mut url = base.ok_or_else(|| NodeError::Unreachable {
-            address: address.to_owned(),
-            reason: "this is not a storage node address".to_owned(),
-        })?;
-        let is_encrypted = url.scheme() == "https";
-        let has_path = url.path() != "/";
-
-        if let Ok(mut path) = url.path_segments_mut() {
-            path.pop_if_empty().extend(["chunks", id]);
-        }
-        url.set_query(node.map(|node| format!("node={node}")).as_deref());
-        let mut route = Route {
-            url,
-            certified: None,
-            ticket: None,
-        };
-        if !is_encrypted {
-            return Ok(route);
-        }
-        match &self.pass {
-            Pass::Ticket(ticket) => route.ticket = Some(ticket.clone()),
-            Pass::Legacy { certified, token } => {
-                route.ticket = token.as_ref().and_then(Token::ticket);
-                // Below a path may be another service that trusts the certificate.
-                if !has_path {
-                    route.certified = certified.as_ref();
-                }
-            }
-        }
-        Ok(route)
-    }
-}
-
-/// A request with the connections that may carry it.
-struct NodeRequest<'c> {
-    builder: RequestBuilder,
-    pools: &'c Pools,
-    is_large: bool,
-}
-
-impl NodeRequest<'_> {
-    /// Sends the request, and once more if its connection turns out to be dead. All requests to nodes can be repeated.
-    async fn send(self) -> Result<Response, TransportError> {
-        let Pools { lasting, fresh, .. } = self.pools;
-        if let Some(copy) = self.builder.try_clone() {
-            let pool = if self.is_large { fresh } else { lasting };
-            match pool.send(copy).await {
-                Err(error @ (TransportError::NoResponse(_) | TransportError::TimedOut)) => {
-                    tracing::debug!(%error, "The connection to a node has broken; trying another one");
-                }
-                ended => return ended,
-            }
-        }
-        fresh.send(self.builder).await
-    }
-}
-
-/// The result of an attempt to use a batch.
-struct Batched {
-    /// `None` if the caller must send a request of its own.
-    response: Option<Response>,
-    /// While the caller keeps this, other transfers know that they are not alone.
-    _lane: Arc<Lane>,
-}
-
-/// Turns the reply to one item of a batch into the response that a request of its own would have had.
-fn response_of(reply: batch::Reply, wants_receipt: bool) -> Option<Response> {
-    let mut response = http::Response::builder()
-        .status(u16::try_from(reply.status).ok()?)
-        .header(CONTENT_LENGTH, reply.body.len());
-    if wants_receipt && !reply.body.is_empty() {
-        response = response.header(RECEIPT, &*reply.body);
-    }
-    response.body(reply.body).ok().map(Response::from)
-}
-
-/// The URL and the credentials of a request.
-struct Route<'c> {
-    url: Url,
-    certified: Option<&'c Pools>,
-    ticket: Option<Token>,
-}
-
-/// Splits the result of [`NodeClient::on_node`].
-fn split_node(chunk: &str) -> (&str, Option<&str>) {
-    chunk
-        .split_once("?node=")
-        .map_or((chunk, None), |(id, node)| (id, Some(node)))
-}
-
-#[cfg(test)]
-mod tests {
-    use reqwest::Method;
-
-    use super::{ClientFiles, NodeClient};
-
-    #[test]
-    fn address_and_id_cannot_choose_the_path_or_expose_a_ticket() {
-        let token = "zfs_0_1".parse().ok();
-        let legacy = NodeClient::new("test", &ClientFiles::default(), token).unwrap();
-        for nodes in [legacy.with_ticket("zfc_x"), legacy] {
-            let build = |address, chunk| {
-                Some(
-                    nodes
-                        .request(Method::GET, address, chunk)
-                        .ok()?
-                        .builder
-                        .build()
-                        .unwrap(),
-                )
-            };
-            for (address, chunk, url) in [
-                ("n:1", "c", "http://n:1/chunks/c"),
-                (
-                    "https://n/store/",
-                    "c?node=a%2Fb",
-                    "https://n/store/chunks/c?node=a%2Fb",
-                ),
-                ("https://n", "../drain#?x", "https://n/chunks/..%2Fdrain%23%3Fx"),
-            ] {
-                let request = build(address, chunk).unwrap();
-                assert_eq!(request.url().as_str(), url);
-                assert_eq!(
-                    request.headers().contains_key("authorization"),
-                    url.starts_with("https")
-                );
-            }
-            for address in [
-                "https://n/drain#",
-                "https://n/drain?",
-                "https://n/a/%2E./b",
-                "https://u@n",
-                "file:///a",
-                "n\\a",
-            ] {
-                assert!(build(address, "c").is_none(), "{address}");
-            }
-        }
     }
 }
