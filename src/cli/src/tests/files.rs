@@ -61,14 +61,15 @@ fn commit_with_an_unknown_outcome_is_not_denied_by_later_failures() {
         (vec![unknown, refusal("upload not found", false)], 5),
     ] {
         let limits = json!({"max_file_size": 9, "max_chunk_size": 1 << 30, "max_chunks": 9, "max_files": 9, "max_file_id_length": 99});
-        let start = [limits, json!({"results": [{"upload_id": "u", "copies": 1}]})].map(reply);
+        let begun = json!({"results": [{"upload_id": "u", "copies": 1}]});
+        let start = [reply(json!({"limits": limits, "begun": begun}))];
         let outage = Reaction::reply(503, r#"{"error":"unavailable"}"#);
         let server = FakeServer::start(start.into_iter().chain(commits).chain([outage]));
         let file = tempfile::NamedTempFile::new().unwrap();
         let url = server.url();
         let path = file.path().to_str().unwrap();
         let output = run(["file", "put", path, "--endpoint", &url, "--timeout", "4s"]);
-        assert_eq!(server.lines()[2], "POST /api/v1/uploads/commit");
+        assert_eq!(server.lines()[1], "POST /api/v1/uploads/commit");
         assert_eq!(output.code, code, "{output:?}");
     }
 }

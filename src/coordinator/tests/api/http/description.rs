@@ -121,6 +121,7 @@ async fn request_body_examples_are_valid_requests() {
         ("/api/v1/nodes/{id}/heartbeat", "post", "node-1", 200),
         ("/api/v1/chunk-locations", "post", "", 200),
         ("/api/v1/uploads", "post", "", 200),
+        ("/api/v1/uploads/checked", "post", "", 200),
         ("/api/v1/uploads/commit", "post", "", 200),
         // The ids of uploads and versions are made up.
         ("/api/v1/uploads/abort", "post", "", 404),
@@ -197,7 +198,7 @@ async fn common_parameters_and_headers_are_described() {
             }
         }
     }
-    assert_eq!(reads, 27);
+    assert_eq!(reads, 28);
 }
 
 #[tokio::test(flavor = "multi_thread")]
