@@ -372,7 +372,7 @@ impl Transport for Link {
                 head.headers
                     .insert(AUTHORIZATION, format!("Bearer {token}").parse().unwrap());
             }
-            let _waiting = gone.clone().drop_guard();
+            let waiting = gone.clone().drop_guard();
             let body = if is_inventory(head.uri.path()) {
                 link.clone().stream(body, gone)
             } else {
@@ -382,7 +382,13 @@ impl Transport for Link {
                 }
                 Body::new(body)
             };
-            link.deliver(Request::from_parts(head, body), 1).await.unwrap()
+            let response = link.deliver(Request::from_parts(head, body), 1).await.unwrap()?;
+            // The sender of a stream is there until it drops the answers.
+            let keep_waiting = move |frame| {
+                let _ = &waiting;
+                frame
+            };
+            Ok(response.map(|body| Body::new(body.map_frame(keep_waiting))))
         })
     }
 }

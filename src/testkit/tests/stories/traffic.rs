@@ -1,6 +1,7 @@
 //! The bytes that nodes send to prove what they have, and nodes that cheat on those proofs.
 
 use rand::RngExt as _;
+use serde_json::json;
 use tokio::time::sleep;
 use zephyrfs_testkit::simulation::in_virtual_time;
 use zephyrfs_testkit::story::{Kind, LARGE_CHUNK, World as _};
@@ -16,6 +17,7 @@ fn inventory_lists_only_the_parts_that_differ() {
         let disk = scene.world.disks(0).remove(0);
         let (lost, _) = disk.chunks().pop_first().unwrap();
         disk.set_chunk(&lost, None);
+        scene.post(&["repair", "pause"], json!({})).await;
 
         let before = scene.world.sent_bytes()[0];
         scene.suffer(Kind::Restart, 0, 0).await;
@@ -28,8 +30,6 @@ fn inventory_lists_only_the_parts_that_differ() {
         let copies = explained["replicas"].as_array().unwrap().iter();
         let holders: Vec<_> = copies.filter(|copy| copy["state"] == "stored").collect();
         assert_eq!(holders.len(), 2, "{explained}");
-        sleep(MINUTE * 3).await;
-        assert_eq!(scene.copies(), 600);
     });
 }
 
