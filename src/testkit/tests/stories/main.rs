@@ -10,3 +10,4 @@ mod random;
 mod scene;
 mod scripted;
 mod traffic;
+mod volunteers;
