@@ -26,6 +26,7 @@ use super::state::ApiState;
 use crate::chunk_id::ChunkId;
 use crate::disk::PART;
 use crate::node::{ChunkError, Node};
+use crate::traffic::Allowance;
 
 /// Further ids in a header are ignored.
 const MAX_TARGETS: usize = 9;
@@ -48,8 +49,10 @@ enum ForwardError {
 }
 
 /// Returns the value of [`FORWARD_RATE`]; `None` if the node does not forward now.
-fn offer(_node: &Node) -> Option<String> {
-    Some(UNLIMITED.to_owned())
+fn offer(node: &Node) -> Option<String> {
+    node.traffic().require(Allowance::Available).ok()?;
+    let rate = node.traffic().limits().upload_rate;
+    Some(rate.map_or_else(|| UNLIMITED.to_owned(), |rate| rate.to_string()))
 }
 
 /// Says if this node forwards, and returns the body. The time for that shows a client which nodes have a slow line.
@@ -98,6 +101,7 @@ async fn send(state: &ApiState, id: ChunkId, target: &str) -> Result<(), Forward
     let reader = node.open(id, |reader| reader).await?.ok_or(ForwardError::Gone)?;
     let size = reader.size();
     let content = stream(Arc::clone(node), id, reader, state.lane(Some(size), PART));
+    let content = node.traffic().forward(content).map_err(ChunkError::from)?;
     let chunk = NodeClient::on_node(&id.to_string(), target);
     Ok(Box::pin(client.put_stream(&address, &chunk, size, content)).await?)
 }

@@ -9,6 +9,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
+use std::io;
 use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -286,14 +287,14 @@ impl Traffic {
     }
 
     /// Counts and paces an upload that this node passes on to another one.
-    #[allow(dead_code, reason = "nodes do not forward uploads yet")]
-    pub(crate) fn forward<E: Into<BoxError> + 'static>(
+    pub(crate) fn forward(
         self: &Arc<Self>,
-        body: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
-    ) -> Result<BoxStream<'static, Result<Bytes, BoxError>>, OutOfTraffic> {
+        body: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Result<BoxStream<'static, io::Result<Bytes>>, OutOfTraffic> {
         self.require(Allowance::Available)?;
         self.note_requests(1, Flow::default());
-        Ok(self.pace(Direction::Sent, Queue::Forwarding, Allowance::Available, body))
+        let paced = self.pace(Direction::Sent, Queue::Forwarding, Allowance::Available, body);
+        Ok(paced.map_err(io::Error::other).boxed())
     }
 
     /// Counts and paces a download of this node from `address`.
