@@ -1,5 +1,7 @@
 //! Slow links, slow clients and hung nodes.
 
+mod writers;
+
 use std::fs;
 use std::sync::Arc;
 use std::time::Duration;

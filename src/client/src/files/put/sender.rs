@@ -337,6 +337,7 @@ impl<'r> Round<'r> {
             }
         }
 
+        let mut extra_factor = 1;
         if let Some(route) = route {
             let mut forwarding = Box::pin(self.forward(chunk, &route));
             let mut answers = Vec::new();
@@ -352,14 +353,17 @@ impl<'r> Round<'r> {
                 self.record(chunk, copies, node, answer).await?;
             }
             let is_complete = copies.holders.len() >= self.plan.copies;
+            let leaves_slow = !forwarded.slow.is_empty() && (is_complete || self.has_spare_node(chunk).await);
             for (node, address) in routed {
-                if forwarded.slow.contains(&node) && (is_complete || !self.is_last_resort) {
+                if leaves_slow && forwarded.slow.contains(&node) {
                     copies.waiting.remove(node);
                     copies.slow.push(node);
                 } else if is_complete && forwarded.has_worked {
                     // The coordinator has the chunk copied there later, which spares the uplink.
                     copies.waiting.remove(node);
                 } else if copies.waiting.contains_key(node) {
+                    // This copy begins only now, and needs the uplink for as long as the first one.
+                    extra_factor += u32::from(is_complete);
                     sending.push(send(node, address));
                 }
             }
@@ -372,14 +376,18 @@ impl<'r> Round<'r> {
             if !is_complete && copies.holders.len() >= self.plan.copies {
                 is_complete = true;
                 // A slow node does not delay the file. The coordinator has the chunk copied there later.
-                deadline = Some(Instant::now() + elapsed().max(MIN_EXTRA_TIME));
+                deadline = Some(Instant::now() + (elapsed() * extra_factor).max(MIN_EXTRA_TIME));
             }
             let next = match deadline {
                 None => sending.next().await,
                 Some(deadline) => timeout_at(deadline, sending.next()).await.unwrap_or_default(),
             };
             let Some((node, answer)) = next else {
-                break;
+                if is_complete || sending.is_empty() || self.has_spare_node(chunk).await {
+                    break;
+                }
+                deadline = None;
+                continue;
             };
             let answer = answer?;
             if !is_complete && answer.is_ok() && self.sets_pace(chunk, copies, node) {
@@ -402,7 +410,7 @@ impl<'r> Round<'r> {
     }
 
     /// Returns true if the time in which a node has stored a chunk is a fair measure for the others. Then copies that take much
-    /// longer go to spare nodes. Without those, the last resort waits for them.
+    /// longer go to spare nodes.
     fn sets_pace(&self, chunk: &OutgoingChunk<'r>, copies: &Copies<'r>, node: &str) -> bool {
         let uplink = &self.writer.transfer.files.speeds.uplink;
         let mut is_own_local = false;
@@ -413,7 +421,28 @@ impl<'r> Round<'r> {
             are_all_local &= is_local;
         }
         let was_large_upload = chunk.size >= LARGE_CHUNK && !chunk.needs_no_content(node);
-        was_large_upload && !self.is_last_resort && (are_all_local || !is_own_local)
+        was_large_upload && (are_all_local || !is_own_local)
+    }
+
+    /// Returns true if the next plan may have another node for a chunk. If it has none after all, the last resort waits for the
+    /// slow one.
+    async fn has_spare_node(&self, chunk: &OutgoingChunk<'r>) -> bool {
+        if self.is_last_resort {
+            return false;
+        }
+        let transfer = &self.writer.transfer;
+        let nodes = match transfer.nodes().await {
+            Ok(nodes) => nodes,
+            Err(error) => {
+                tracing::debug!(%error, "Cannot look for a spare node; waiting for the slow one");
+                return false;
+            }
+        };
+        let ChunkTargets { stored, assigned, .. } = chunk.targets;
+        nodes.all().any(|node| {
+            let is_planned = stored.contains(&node.id) || assigned.contains(&node.id);
+            node.is_active && !is_planned && transfer.suspects.failure(&node.id).is_none()
+        })
     }
 
     /// Counts the copy of a node, or records its failure.

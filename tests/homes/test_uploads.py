@@ -1,0 +1,60 @@
+"""The bytes that an upload sends through the client's uplink."""
+
+import os
+
+from network import at_home
+from programs import NODE_PORT, REACHED_DIRECTLY, Gateway, Node, User, open_volunteers, relayed_volunteers
+from support import random_files
+
+MB = 1_000_000
+
+
+def times_sent(line, size, upload):
+    """Returns the bytes on an uplink for each stored byte. A stall of this machine looks like a slow node."""
+    for _ in range(3):
+        stalls = line.count_stalls()
+        before = line.sent_bytes
+        upload()
+        ratio = (line.sent_bytes - before) / size
+        print(f"{ratio:.2f} bytes for each stored byte")
+        if ratio < 1.2 or line.count_stalls() == stalls:
+            break
+    return ratio
+
+
+def test_uploads_cross_a_slow_uplink_once(internet, cluster):
+    Gateway(cluster, cluster.host, "relay")
+    open_volunteers(cluster, "ben", "cat")
+    relayed_volunteers(cluster, "dan", "eve")
+    # With a prefix, the commit needs receipts.
+    cluster.token = cluster.query("token", "create", "ana", "--role=client", "--prefix=ana/")["token"]
+    ana = User(cluster, at_home(internet, "ana"))
+    gateway = Gateway(cluster, ana.host)
+    line = ana.host.site.line
+    line.up_mbits = 15
+    photos = {}
+
+    def put_photos():
+        photos.update({f"{size}.jpg": os.urandom(size * MB) for size in (2, 3, 5)})
+        ana.put("ana/photos", photos, "--durability=3")
+
+    # Headers and probes add about 0.1. Sending only the smallest photo directly would add 0.4.
+    assert times_sent(line, 10 * MB, put_photos) < 1.2
+    ana.assert_reads("ana/photos", photos)
+    assert times_sent(line, 4 * MB, lambda: gateway.request("PUT", "ana/film", os.urandom(4 * MB))) < 1.2
+
+
+def test_nodes_with_slower_uplinks_forward_little(internet, cluster):
+    nodes = open_volunteers(cluster, "ben", "cat")
+    for node in nodes:
+        node.host.site.line.up_mbits = 2
+    host = at_home(internet, "dan")
+    host.site.forward(host, NODE_PORT)
+    nodes.append(Node(cluster, host, "--upload-rate=250kB/s"))
+    nodes[-1].process.wait_for_log(REACHED_DIRECTLY)
+    ana = User(cluster, at_home(internet, "ana"))
+    ana.host.site.line.up_mbits = 50
+
+    ana.put("film", random_files(count=1, size=12 * MB), "--durability=3")
+    # Forwarding all chunks would take 24 MB. The acknowledgements of the uploads take about 1 MB.
+    assert sum(node.host.site.line.sent_bytes for node in nodes) < 8 * MB
