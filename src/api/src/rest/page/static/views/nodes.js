@@ -212,7 +212,8 @@ export function nodeState(node) {
   }
   if (node.drained) return badge("good", "drained");
   if (node.held_until) return badge("warning", "unstable");
-  if (node.status === "active" && node.capabilities.traffic === "exhausted") return badge("notice", "out of traffic");
-  if (node.status === "active" && node.capabilities.traffic === "reserve") return badge("notice", "low on traffic");
+  const traffic = node.status === "active" ? node.capabilities.traffic : "";
+  if (traffic === "exhausted") return badge("notice", "out of traffic");
+  if (traffic === "reserve") return badge("notice", "low on traffic");
   return badge(node.status);
 }
