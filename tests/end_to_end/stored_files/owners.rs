@@ -63,6 +63,8 @@ async fn node_keeps_a_reserve_for_last_copies_and_remembers_its_traffic() {
     let mut limited = TestStore::start(&network.urls(), &["--monthly-traffic", "20MB"]).await;
     let content = network.create("file", 300_000);
     network.put("file", &["--durability", "2"]).await;
+    let unread = network.create("unread", 20_000);
+    network.put("unread", &["--durability", "2"]).await;
     let url = |store: &TestStore| format!("{}/chunks/{}", store.address(), blake3::hash(&content));
 
     network.use_up(&url(&limited)).await;
@@ -79,14 +81,20 @@ async fn node_keeps_a_reserve_for_last_copies_and_remembers_its_traffic() {
         let response = request.header("challenge", "ab".repeat(32)).send().await.unwrap();
         assert_eq!(response.status(), expected, "{range}");
     }
+    let third_request = network.http().get(url(&limited)).send().await.unwrap();
+    assert!(third_request.bytes().await.unwrap() == content);
     assert!(network.get("file").await == content);
 
     network.stores[0].kill().await;
-    until("the node sends the last copy", async || {
-        let response = network.http().get(url(&limited)).send().await.unwrap();
-        response.status().is_success().then_some(())
+    let other_node = format!("/api/v1/nodes/{}", network.stores[0].id());
+    until("the other node is inactive", async || {
+        let node = network.rest().get(&other_node).await.body.to_string();
+        node.contains(r#""status":"inactive""#).then_some(())
     })
     .await;
+    let last_copy = format!("{}/chunks/{}", limited.address(), blake3::hash(&unread));
+    let first_request = network.http().get(last_copy).send().await.unwrap();
+    assert!(first_request.bytes().await.unwrap() == unread);
     network.use_up(&url(&limited)).await;
     network.until_traffic_is(&limited, "exhausted").await;
     let presence = network.http().head(url(&limited)).send().await;
@@ -107,7 +115,7 @@ async fn node_keeps_a_reserve_for_last_copies_and_remembers_its_traffic() {
     let report = status(&limited).await;
     assert_eq!(
         (&report["allowance"], &report["stored"]["chunks"]),
-        (&json!("exhausted"), &json!(1))
+        (&json!("exhausted"), &json!(2))
     );
 
     assert_eq!(limited.stop().await, Some(0));

@@ -1,6 +1,7 @@
 //! Decides which chunks a node sends from its reserve of traffic.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -20,23 +21,53 @@ const MAX_ANSWERS: usize = 1_000;
 /// Maximum delay of a read by the questions to the coordinator.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// For each recently requested chunk: the time of the lookup, and whether another node can send it.
+/// Clients try all holders three times. One that returns after two refusals within this time has failed at the others.
+const MAX_REFUSALS: u32 = 2;
+const ATTEMPTS_TIME: Duration = Duration::from_secs(60);
+
+type ChunkAndReader = (ChunkId, Option<IpAddr>);
+
+/// What is known about recently requested chunks.
 #[derive(Default)]
-pub(super) struct Lookups(Mutex<HashMap<ChunkId, (Instant, bool)>>);
+pub(super) struct Lookups {
+    /// The time of the lookup, and whether another node can send the chunk.
+    answers: Mutex<HashMap<ChunkId, (Instant, bool)>>,
+    /// The time of the first request, and the number of requests since.
+    requests: Mutex<HashMap<ChunkAndReader, (Instant, u32)>>,
+}
+
+impl Lookups {
+    /// Counts a request that would be refused. Returns true if its reader was refused often enough before.
+    fn insists(&self, id: ChunkId, reader: Option<IpAddr>) -> bool {
+        let mut requests = self.requests.lock();
+        if requests.len() >= MAX_ANSWERS {
+            requests.clear();
+        }
+        let (since, count) = requests.entry((id, reader)).or_insert((Instant::now(), 0));
+        if since.elapsed() > ATTEMPTS_TIME {
+            (*since, *count) = (Instant::now(), 0);
+        }
+        *count = count.saturating_add(1);
+        *count > MAX_REFUSALS
+    }
+}
 
 impl Node {
     /// Checks that the month's traffic allows the node to send a chunk.
-    pub(crate) async fn may_send(&self, id: ChunkId) -> Result<(), OutOfTraffic> {
+    pub(crate) async fn may_send(&self, id: ChunkId, reader: Option<IpAddr>) -> Result<(), OutOfTraffic> {
         match self.traffic.allowance() {
             Allowance::Available => Ok(()),
-            Allowance::Reserve if !self.is_served_elsewhere(id).await => Ok(()),
+            // The coordinator notices a failed holder late, and never one that only this reader cannot reach.
+            Allowance::Reserve if !self.is_served_elsewhere(id).await || self.lookups.insists(id, reader) => {
+                Ok(())
+            }
             Allowance::Reserve | Allowance::Exhausted => Err(OutOfTraffic),
         }
     }
 
     /// In doubt, this copy is the last one.
     async fn is_served_elsewhere(&self, id: ChunkId) -> bool {
-        let known = self.lookups.0.lock().get(&id).copied();
+        let known = self.lookups.answers.lock().get(&id).copied();
         if let Some((_, is_served)) = known.filter(|(at, _)| at.elapsed() < MAX_AGE) {
             return is_served;
         }
@@ -47,7 +78,7 @@ impl Node {
                 false
             }
         };
-        let mut lookups = self.lookups.0.lock();
+        let mut lookups = self.lookups.answers.lock();
         if lookups.len() >= MAX_ANSWERS {
             lookups.clear();
         }

@@ -1,5 +1,6 @@
 //! Applies the owner's limits to all requests that cross the line.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -95,7 +96,7 @@ async fn limit(State(node): State<Arc<Node>>, mut request: Request, next: Next) 
             Body::from_stream(traffic.pace(Direction::Received, queue.clone(), kind.worst_allowance(), parts))
         });
     }
-    let mut response = respond(&node, kind, request, next)
+    let mut response = respond(&node, kind, ip, request, next)
         .await
         .unwrap_or_else(|error| kind.refuse(error));
 
@@ -116,13 +117,19 @@ async fn limit(State(node): State<Arc<Node>>, mut request: Request, next: Next) 
     })
 }
 
-async fn respond(node: &Node, kind: Kind, request: Request, next: Next) -> Result<Response, OutOfTraffic> {
+async fn respond(
+    node: &Node,
+    kind: Kind,
+    ip: Option<IpAddr>,
+    request: Request,
+    next: Next,
+) -> Result<Response, OutOfTraffic> {
     node.traffic().require(kind.worst_allowance())?;
     let response = next.run(request).await;
     match kind {
         // Only now is the caller known to be authorized, and the chunk to exist.
         Kind::Read(id) if response.status().is_success() && !may_be_audit(response.headers()) => {
-            node.may_send(id).await?;
+            node.may_send(id, ip).await?;
         }
         // The upload may have been cut off, and its client would look for the fault in its own file.
         Kind::Write if response.status() == StatusCode::BAD_REQUEST => {

@@ -155,7 +155,7 @@ impl Network {
         }))
     }
 
-    /// Returns the answer of another holder to a challenge for a cheater; `None` if the request is no such challenge, or nobody has the chunk.
+    /// Returns the answer of another holder to a challenge for a cheater; `None` if the request is no such challenge, or no other node has the chunk.
     async fn forward_challenge(
         &self,
         cheater: &str,
