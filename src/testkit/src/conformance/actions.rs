@@ -14,7 +14,9 @@ use zephyrfs_core::command::{
 };
 use zephyrfs_core::envelope::Idempotency;
 use zephyrfs_core::id::{FileId, NodeId, Stage};
-use zephyrfs_core::row::capability::{CHUNKS_HTTP, DISK_FAULT, INCARNATION, VERIFIES};
+use zephyrfs_core::row::capability::{
+    AWAY_FOR, CHUNKS_HTTP, DISK_FAULT, INCARNATION, TRAFFIC, TRAFFIC_RESERVE, UPLOAD_RATE, VERIFIES,
+};
 use zephyrfs_core::row::{
     AfterDrain, Attributes, DataSettings, DiskFault, FileKind, Fingerprint, Metadata, NodeStats, TaskReason,
     TokenKind,
@@ -297,7 +299,8 @@ pub(super) fn register_node() -> impl Strategy<Value = Action> {
     let kind = prop_oneof![
         5 => Just(Vec::new()),
         1 => Just(vec![(CHUNKS_HTTP, "1")]),
-        4 => Just(current("1")),
+        3 => Just(current("1")),
+        1 => Just([current("1"), vec![(AWAY_FOR, "60"), (UPLOAD_RATE, "50000"), (TRAFFIC, TRAFFIC_RESERVE)]].concat()),
         1 => Just([current("2"), vec![(DISK_FAULT, DiskFault::ReadOnly.as_str())]].concat()),
     ];
     let fields = (node(), 0..4_u64, capabilities, kind, weighted(0.2), weighted(0.1));
@@ -449,6 +452,8 @@ fn set_node_state() -> impl Strategy<Value = Action> {
             .prop_map(|then| NodeStateChange::Drain { then }),
         1 => Just(NodeStateChange::CancelDrain),
         2 => span().prop_map(|span| NodeStateChange::Maintain { span }),
+        1 => (span(), span()).prop_map(|(span, limit)| NodeStateChange::Pause { span, limit }),
+        1 => select(vec![NodeStateChange::Leave, NodeStateChange::Resume, NodeStateChange::CancelLeave]),
     ];
     (node(), change).prop_map(|(node, change)| {
         Action::Command(Command::SetNodeState(SetNodeState {

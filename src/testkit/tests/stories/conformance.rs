@@ -55,6 +55,7 @@ fn sequences_produce_every_response_and_rejection() {
         "HeartbeatsRecorded",
         "IdempotencyKeyReused",
         "Missing",
+        "NeedsOperator",
         "NoRoom",
         "NodeDrained",
         "NodeInUse",
