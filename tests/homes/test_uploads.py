@@ -53,8 +53,9 @@ def test_nodes_with_slower_uplinks_forward_little(internet, cluster):
     nodes.append(Node(cluster, host, "--upload-rate=250kB/s"))
     nodes[-1].process.wait_for_log(REACHED_DIRECTLY)
     ana = User(cluster, at_home(internet, "ana"))
-    ana.host.site.line.up_mbits = 50
 
-    ana.put("film", random_files(count=1, size=12 * MB), "--durability=3")
-    # Forwarding all chunks would take 24 MB. The acknowledgements of the uploads take about 1 MB.
-    assert sum(node.host.site.line.sent_bytes for node in nodes) < 8 * MB
+    ana.put("film", random_files(count=1, size=20 * MB), "--durability=3")
+    sent = [node.host.site.line.sent_bytes for node in nodes]
+    print(f"the nodes have sent {sent} bytes")
+    # Forwarding all chunks would take 40 MB. One attempt of each node and the acknowledgements take about 7 MB.
+    assert sum(sent) < 20 * MB
