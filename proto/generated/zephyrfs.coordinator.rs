@@ -1895,7 +1895,7 @@ pub struct CheckAddressResponse {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IssueTicketsRequest {
-    /// `read`, `write` or `delete`.
+    /// `read`, `write` or `delete`. A storage node asks for `forward` to pass an upload on to the chunk's other nodes.
     #[prost(string, tag = "1")]
     #[serde(default)]
     pub operation: ::prost::alloc::string::String,
