@@ -1318,6 +1318,9 @@ pub struct GetDrainStatusResponse {
     /// Reason why the drain cannot complete although no stored copy is left; otherwise empty.
     #[prost(string, tag = "16")]
     pub obstacle: ::prost::alloc::string::String,
+    /// Reason why one of the remaining copies cannot move now, such as a node that sleeps. Empty if none was found.
+    #[prost(string, tag = "17")]
+    pub held_up: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeftChunk {
@@ -1791,6 +1794,7 @@ pub struct CreateInvitationRequest {
     pub node_id: ::prost::alloc::string::String,
     /// Time for which these nodes may sleep unless they declare another, such as `3d`; at most `coordinator.max_away`. Empty: none.
     #[prost(string, tag = "5")]
+    #[serde(skip_serializing_if = "String::is_empty")]
     #[serde(default)]
     pub away_for: ::prost::alloc::string::String,
 }

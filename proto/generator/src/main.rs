@@ -102,6 +102,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#,
         );
     }
+    builder = builder.field_attribute(
+        ".zephyrfs.coordinator.CreateInvitationRequest.away_for",
+        r#"#[serde(skip_serializing_if = "String::is_empty")]"#,
+    );
     let file = public
         .file
         .last_mut()

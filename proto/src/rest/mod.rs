@@ -33,3 +33,17 @@ pub use crate::coordinator::{
     GetActiveNodesResponse, GetFileInfoResponse, HealthAnswer, NodeStateResponse, Problem,
     RegisterFileResponse, RegisterNodeResponse,
 };
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::coordinator::CreateInvitationRequest;
+
+    /// Coordinators refuse unknown fields in this request.
+    #[test]
+    fn invitation_without_sleep_has_only_the_fields_of_0_18() {
+        let sent = serde_json::to_value(CreateInvitationRequest::default()).unwrap();
+        assert_eq!(sent, json!({"valid_for": "", "uses": 0, "zone": "", "node_id": ""}));
+    }
+}

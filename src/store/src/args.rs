@@ -69,7 +69,7 @@ pub(crate) struct Args {
     #[arg(long, env = "STORE_DOWNLOAD_RATE", value_name = "RATE", value_parser = rate)]
     pub(crate) download_rate: Option<u64>,
     /// Maximum traffic in a calendar month, sent and received together, such as 200GB [default: no limit]
-    #[arg(long, env = "STORE_MONTHLY_TRAFFIC", value_name = "SIZE", value_parser = size)]
+    #[arg(long, env = "STORE_MONTHLY_TRAFFIC", value_name = "SIZE", value_parser = monthly_traffic)]
     pub(crate) monthly_traffic: Option<u64>,
     /// Time for which this machine may be off or asleep before its chunks are copied elsewhere, such as 16h or 3d
     #[arg(long, env = "STORE_AWAY_FOR", value_name = "TIME", value_parser = duration)]
@@ -215,6 +215,14 @@ fn size(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "must be a size above zero, such as 500GB or 2TiB".to_owned())
 }
 
+/// A number without a unit is far too small, and would switch the node off.
+fn monthly_traffic(text: &str) -> Result<u64, String> {
+    match size(text)? {
+        ..1_000_000 => Err("must be at least 1MB; add a unit, as in 200GB".to_owned()),
+        bytes => Ok(bytes),
+    }
+}
+
 /// Returns bytes per second. Providers name rates in bits, and `Mb` could mean either unit.
 fn rate(text: &str) -> Result<u64, String> {
     let text = text.trim();
@@ -278,6 +286,7 @@ mod tests {
         assert!(matches!(named_like_a_command, Request::Run(_)));
         for wrong in [
             "store",
+            "store --coordinator http://x:1 --data /a --monthly-traffic 200",
             "store pause --data /a",
             "store leave --cancel --no-wait --data /a",
             "store --data /a",

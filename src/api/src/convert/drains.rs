@@ -22,6 +22,7 @@ fields!(status: DrainStatus => {
 } for wire::GetDrainStatusResponse {
     success: true,
     message: "",
+    held_up: status.held_up,
     progress_permille: status.progress.done_permille,
 }, DrainRecord {
     progress_percent: status.progress.done_permille as f64 / 10.0,

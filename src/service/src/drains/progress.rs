@@ -46,6 +46,8 @@ pub struct DrainStatus {
     pub left: Vec<LeftChunk>,
     /// Reason why the drain does not end, unless only single chunks wait.
     pub obstacle: Option<String>,
+    /// Reason why one of the remaining chunks cannot move now.
+    pub held_up: Option<String>,
 }
 
 /// A chunk that remains on a draining node.
@@ -140,7 +142,11 @@ impl Drains {
             .cluster_state
             .get()
             .and_then(|cluster| cluster.repair.rate);
-        let is_held_up = obstacle.is_some() || left.iter().any(|(_, wait)| matches!(wait, Wait::HeldUp(_)));
+        let held_up = left.iter().find_map(|(_, wait)| match wait {
+            Wait::HeldUp(reason) => Some(reason.clone()),
+            Wait::InProgress(_) => None,
+        });
+        let is_held_up = obstacle.is_some() || held_up.is_some();
         let left = left.into_iter().take(named).map(|(chunk, wait)| LeftChunk {
             chunk,
             reason: wait.into_text(),
@@ -148,6 +154,7 @@ impl Drains {
         let mut value = DrainStatus {
             obstacle: obstacle.map(|obstacle| obstacle.to_string()),
             progress: progress(&drain, remaining, self.base.now()).throttled(throttle.unwrap_or_default()),
+            held_up,
             node,
             status: row.status(),
             drain,
@@ -199,8 +206,16 @@ impl Drains {
         let leaving = leaving
             .iter()
             .fold(ByteSize::ZERO, |sum, other| sum.plus(usage(other).bytes));
-        let others = node_map.candidates.iter().filter(|other| other.id != *node);
-        check_room(usage(node), others, leaving, others_needed).map_err(|shortfall| {
+        let mut others = node_map.candidates.clone();
+        others.retain(|other| other.id != *node);
+        for other in &mut others {
+            // The drain waits for a node that sleeps.
+            let will_return = |row: &NodeRow| node_map.is_asleep(row) && row.drain().is_none();
+            if node_map.node(&other.id).is_some_and(will_return) {
+                other.unfit = None;
+            }
+        }
+        check_room(usage(node), &others, leaving, others_needed).map_err(|shortfall| {
             ServiceError::DrainRefused {
                 node: node.clone(),
                 shortfall,

@@ -194,7 +194,14 @@ impl Standing {
             client.get_drain_status(request).await
         });
         match drain.await {
-            Ok(drain) => Ok(Self::of_drain(drain)),
+            Ok(mut drain) => {
+                if node.traffic().allowance() == Allowance::Exhausted {
+                    drain.held_up =
+                        "the month's traffic is used up; restart the node with a higher --monthly-traffic"
+                            .to_owned();
+                }
+                Ok(Self::of_drain(drain))
+            }
             Err(error) if error.code() == Code::PermissionDenied && !record.removed => Ok(Self::Draining),
             Err(error) => Err(error),
         }
@@ -214,7 +221,9 @@ impl Standing {
             copies_left: drain.copies_left,
             bytes_left: drain.bytes_left.try_into().unwrap_or_default(),
             eta_seconds: drain.eta_seconds.and_then(|seconds| seconds.try_into().ok()),
-            obstacle: Some(drain.obstacle).filter(|obstacle| !obstacle.is_empty()),
+            obstacle: [drain.obstacle, drain.held_up]
+                .into_iter()
+                .find(|reason| !reason.is_empty()),
         }
     }
 
@@ -222,7 +231,10 @@ impl Standing {
         match self {
             Self::Active => "active".to_owned(),
             Self::Inactive => "inactive: the coordinator has had no recent heartbeat".to_owned(),
-            Self::Paused => "paused: the node gets no new chunks, and repair waits for it".to_owned(),
+            Self::Paused => {
+                "paused by you or the operator: the node gets no new chunks, and repair waits for it"
+                    .to_owned()
+            }
             Self::Leaving {
                 progress_permille,
                 copies_left,

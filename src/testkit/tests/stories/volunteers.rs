@@ -240,3 +240,18 @@ fn node_pauses_and_leaves_but_changes_nothing_else() {
         );
     });
 }
+
+#[test]
+fn decommission_waits_for_a_laptop_that_it_needs() {
+    in_virtual_time(async {
+        let mut scene = Scene::with_laptops(1, 4, 3).await;
+        scene.suffer(Kind::Pause, 0, 2).await;
+        let path = ["nodes", "n1", "drain"];
+        scene.post(&["nodes", "n1", "decommission"], json!({})).await;
+        sleep(MINUTE * 2).await;
+        assert_eq!(scene.get(&path).await["drained"], false);
+        scene.world.end(Kind::Pause, 0).await;
+        sleep(MINUTE * 6).await;
+        assert_eq!(scene.get(&path).await["drained"], true);
+    });
+}
