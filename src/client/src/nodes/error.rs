@@ -27,7 +27,7 @@ pub enum NodeError {
         reason: String,
     },
     /// The node refused the request.
-    #[error("{address}: {status}: {reason}")]
+    #[error("{address}: {}: {reason}", describe_status(*status))]
     Refused {
         /// Address of the node.
         address: String,
@@ -46,7 +46,23 @@ enum NodeErrorKind {
     Connection,
 }
 
+/// Status with which a node refuses a read because of its owner's limit on traffic.
+const BANDWIDTH_LIMIT_EXCEEDED: u16 = 509;
+
+fn describe_status(status: StatusCode) -> String {
+    match status.as_u16() {
+        BANDWIDTH_LIMIT_EXCEEDED => format!("{BANDWIDTH_LIMIT_EXCEEDED} Bandwidth Limit Exceeded"),
+        _ => status.to_string(),
+    }
+}
+
 impl NodeError {
+    /// Returns true if the node has refused because its month's traffic is used up.
+    pub(crate) fn is_out_of_traffic(&self) -> bool {
+        self.status()
+            .is_some_and(|status| status == BANDWIDTH_LIMIT_EXCEEDED)
+    }
+
     pub(super) fn unreachable(address: &str, error: &TransportError) -> Self {
         Self::Unreachable {
             address: address.to_owned(),

@@ -304,6 +304,10 @@ impl Reader {
                     if !error.status().is_some_and(|status| status.is_client_error()) {
                         suspects.blame_for(&node.id, &error);
                     }
+                    // That also explains a transfer that has broken off.
+                    if error.is_out_of_traffic() {
+                        failures.reasons.remove(&node.id);
+                    }
                     // A node that finds its copy damaged sets it aside, so its first answer says more.
                     failures
                         .reasons
