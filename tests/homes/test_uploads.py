@@ -2,9 +2,10 @@
 
 import os
 
-from network import at_home
+from cluster import Cluster
+from network import Server, at_home
 from programs import NODE_PORT, REACHED_DIRECTLY, Gateway, Node, User, open_volunteers, relayed_volunteers
-from support import random_files
+from support import random_files, wait_for
 
 MB = 1_000_000
 
@@ -59,3 +60,15 @@ def test_nodes_with_slower_uplinks_forward_little(internet, cluster):
     print(f"the nodes have sent {sent} bytes")
     # Forwarding all chunks would take 40 MB. One attempt of each node and the acknowledgements take about 7 MB.
     assert sum(sent) < 20 * MB
+
+
+def test_client_sends_the_copy_that_no_node_can_forward(internet):
+    delays = {f"coordinator.repair_delay{suffix}": "1h" for suffix in ("", "_few", "_last")}
+    cluster = Cluster(Server(internet, "server"), settings=delays)
+    ben, cat, dan = open_volunteers(cluster, "ben", "cat", "dan")
+    for node in (ben, cat):
+        node.host.site.edge.run(["nft", f"insert rule inet home firewall ip daddr {dan.host.site.public_ip} drop"])
+    ana = User(cluster, at_home(internet, "ana"))
+    ana.host.site.line.up_mbits = 15
+    ana.put("photos", random_files(count=2, size=MB))
+    wait_for(dan.chunks, lambda chunks: len(chunks) == 2)

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -143,6 +144,7 @@ impl NodeClient {
     }
 
     /// Waits for a copy that another node forwards to this one. `due` returns the bytes that must have arrived at a time.
+    /// `has_nothing` is true while the node answers that no byte has arrived.
     pub(crate) async fn await_forwarded(
         &self,
         address: &str,
@@ -150,6 +152,7 @@ impl NodeClient {
         size: u64,
         forwarding_ends: impl Future<Output = ()>,
         due: impl Fn(Instant) -> u64,
+        has_nothing: &AtomicBool,
     ) -> Result<Arrival, NodeError> {
         let watch = self.watch(address, size);
         let keeps_pace = async {
@@ -168,6 +171,7 @@ impl NodeClient {
                     let received = received.unwrap_or(0).clamp(known, size);
                     watch.advance(received - known);
                     known = received;
+                    has_nothing.store(known == 0, Ordering::Relaxed);
                 }
                 if known < expected {
                     return Ok::<_, NodeError>(false);

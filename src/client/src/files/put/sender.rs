@@ -358,9 +358,6 @@ impl<'r> Round<'r> {
                 if leaves_slow && forwarded.slow.contains(&node) {
                     copies.waiting.remove(node);
                     copies.slow.push(node);
-                } else if is_complete && forwarded.has_worked {
-                    // The coordinator has the chunk copied there later, which spares the uplink.
-                    copies.waiting.remove(node);
                 } else if copies.waiting.contains_key(node) {
                     // This copy begins only now, and needs the uplink for as long as the first one.
                     extra_factor += u32::from(is_complete);

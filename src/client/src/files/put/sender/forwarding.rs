@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
@@ -53,8 +54,6 @@ pub(super) struct Forwarded<'r> {
     pub(super) answers: Vec<(&'r str, Result<(), NodeError>)>,
     /// The nodes that are much slower than the others.
     pub(super) slow: Vec<&'r str>,
-    /// At least one forwarded copy has arrived.
-    pub(super) has_worked: bool,
 }
 
 /// The pace at which the client would send the forwarded copies itself.
@@ -226,17 +225,25 @@ impl<'r> Round<'r> {
         };
         let due = move |time: Instant| if is_paced { pace.bytes_at(time) } else { 0 };
         let end = forwarding.end().boxed().shared();
+        let has_nothing: BTreeMap<_, _> = route
+            .others
+            .keys()
+            .map(|node| (*node, AtomicBool::new(false)))
+            .collect();
         let mut arrivals = FuturesUnordered::new();
         let mut late = Vec::new();
         for (&node, &address) in &route.others {
             let end = end.clone();
+            let has_nothing = &has_nothing[node];
             late.push(node);
             arrivals.push(async move {
                 let client = chunk.tickets.client(node);
                 let name = chunk.name_on(node);
                 (
                     node,
-                    client.await_forwarded(address, &name, chunk.size, end, due).await,
+                    client
+                        .await_forwarded(address, &name, chunk.size, end, due, has_nothing)
+                        .await,
                 )
             });
         }
@@ -276,8 +283,8 @@ impl<'r> Round<'r> {
             }
             return;
         };
-        result.has_worked = true;
-        // Another node has got its copy from the same source.
+        // Another node has got its copy from the same source, so these are slow. But one without any byte may only be out of its reach.
+        late.retain(|node| !has_nothing[node].load(Ordering::Relaxed));
         result.slow = late;
         if took <= own_time + forwarder.start_time() {
             forwarder.record_success();
