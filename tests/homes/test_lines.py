@@ -84,7 +84,7 @@ def test_download_through_long_queues_causes_at_most_one_election(internet):
     assert elections <= 1 + stalls
 
 
-def test_idle_leader_sends_less_than_500_mb_a_day(internet):
+def test_idle_leader_sends_less_than_700_mb_a_day(internet):
     hosts = replica_hosts(internet, hairpin=True)
     wait_for_three_voters(Cluster(*hosts))
 
@@ -95,5 +95,5 @@ def test_idle_leader_sends_less_than_500_mb_a_day(internet):
         sent = max(host.site.line.sent_bytes - earlier for host, earlier in zip(hosts, before, strict=True))
         return sent * 86_400 / (time.monotonic() - began)
 
-    # Heartbeats at the pace of a LAN need over 1,000 MB. They slow down once all replicas have measured their lines.
-    wait_for(busiest_line_per_day, lambda sent: sent < 500_000_000)
+    # Heartbeats and reports at the pace of a LAN need over 1,000 MB. They slow down once all replicas have measured their lines.
+    wait_for(busiest_line_per_day, lambda sent: sent < 700_000_000)

@@ -17,6 +17,7 @@ use super::comparison::Checkpoints;
 use super::discovery::DiscoveredPeers;
 use super::foreign::is_foreign;
 use super::members::{MemberView, Members};
+use crate::DEFAULT_ELECTION;
 use crate::disk::DatabaseKind;
 use crate::engine::RaftEngine;
 use crate::error::StoreError;
@@ -35,6 +36,10 @@ const MIN_CAUGHT_UP_TIME: Duration = Duration::from_secs(10);
 /// Number of checks between two searches for other replicas while there is a leader. The searches keep addresses up to
 /// date.
 const CHECKS_PER_SEARCH: u32 = 20;
+
+/// With a measured election timeout of this length, reports stay valid for longer. Fetching them less often saves traffic on home lines.
+const DISTANT_ELECTION: Duration = Duration::from_millis(1_500);
+const CHECKS_PER_DISTANT_REPORT: u32 = 4;
 
 /// State that is kept between checks.
 struct MaintenanceState<I> {
@@ -155,7 +160,10 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         }
         state.unreachable.clear();
         state.caught_up_since.clear();
-        if let Some(leader) = &leader {
+        let is_distant =
+            self.timeouts.election().1 >= DISTANT_ELECTION && self.timing.election == DEFAULT_ELECTION;
+        let is_report_due = !is_distant || state.checks.is_multiple_of(CHECKS_PER_DISTANT_REPORT);
+        if let Some(leader) = leader.as_ref().filter(|_| is_report_due) {
             self.fetch_member_reports(leader.id, &leader.address).await;
         }
         let is_known = members

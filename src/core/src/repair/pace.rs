@@ -86,6 +86,11 @@ impl CongestionWindow {
         self.peak = self.peak.max(tasks);
     }
 
+    /// Returns true if further response times only keep the baseline current.
+    pub const fn is_idle(&self) -> bool {
+        self.peak == 0 && self.baseline.is_some()
+    }
+
     /// Records the response time of a request that costs the coordinator almost nothing.
     pub fn answered(&mut self, took: Duration) {
         let max = self.baseline.map_or(Duration::MAX, |baseline| {

@@ -208,7 +208,9 @@ impl Repairer {
 
     /// Measures the latency of the coordinator and adjusts the amount of concurrent repair to it.
     async fn adjust_pace(&self, pace: &mut CongestionWindow) -> Result<(), ServiceError> {
-        for _ in 0..LATENCY_SAMPLES {
+        // Each measurement sends a message to every replica.
+        let samples = if pace.is_idle() { 1 } else { LATENCY_SAMPLES };
+        for _ in 0..samples {
             let began = clock::now();
             let view = self.base.engine.view(ReadSet::default(), Freshness::default());
             match tokio::time::timeout(MAX_LATENCY, view).await {
