@@ -44,6 +44,9 @@ mod tests {
     #[test]
     fn invitation_without_sleep_has_only_the_fields_of_0_18() {
         let sent = serde_json::to_value(CreateInvitationRequest::default()).unwrap();
-        assert_eq!(sent, json!({"valid_for": "", "uses": 0, "zone": "", "node_id": ""}));
+        assert_eq!(
+            sent,
+            json!({"valid_for": "", "uses": 0, "zone": "", "node_id": ""})
+        );
     }
 }
