@@ -95,5 +95,5 @@ def test_idle_leader_sends_less_than_700_mb_a_day(internet):
         sent = max(host.site.line.sent_bytes - earlier for host, earlier in zip(hosts, before, strict=True))
         return sent * 86_400 / (time.monotonic() - began)
 
-    # Heartbeats and reports at the pace of a LAN need over 1,000 MB. They slow down once all replicas have measured their lines.
+    # The pace of a LAN needs over 1,000 MB. It slows down once all replicas have measured their lines.
     wait_for(busiest_line_per_day, lambda sent: sent < 700_000_000)
