@@ -1,154 +1,146 @@
-"""Compares S3 servers that keep three copies. Links are signed beforehand, so the client takes little CPU time."""
+"""Compares S3 servers in alternating rounds. scripts/bench-gateway describes the options."""
 
+import argparse
 import collections
 import http.client
-import json
 import os
 import shutil
-import statistics
+import signal
 import sys
+import tempfile
 import time
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Any
-from urllib.parse import urlsplit
+from statistics import median
 
-import boto3
-from botocore.config import Config
-
-from lib.deployment import Deployment, deployed
-from lib.launcher import free_ports
-
-ROUNDS, KEY, SECRET = 5, "GK" + "1" * 24, "2" * 64
-# Name, number of objects, their size, and connections.
-LOADS = [("4 KiB", 1000, 4096, 16), ("64 MiB", 2, 64 << 20, 2)]
+from lib.gateway.loads import Result, WrongAnswerError, loads_of_round, measure
+from lib.gateway.systems import OUR_ROLES, System, start_garage, start_minio, start_plain, start_seaweedfs, start_secure
+from lib.launcher import Launcher
 
 
-def installed(network: Deployment, program: str) -> Deployment:
-    path = shutil.which(program) or sys.exit(f"install {program}")
-    return Deployment(Path(path).parent, network.root, network.stack)
+@dataclass
+class Column:
+    title: str
+    start: Callable[[Launcher], System]
+    # For a peer, its program and the package of conda-forge that contains it.
+    program: str = ""
+    package: str = ""
 
 
-def start_seaweedfs(weed: Deployment) -> str:
-    def start(kind: str, *options: str) -> str:
-        port, grpc = free_ports(2)
-        weed.stack.callback(Path(f"/tmp/seaweedfs-{kind}-grpc-{grpc}.sock").unlink, missing_ok=True)
-        weed.start(
-            "weed", "-logtostderr=true", kind, *options, "-ip.bind=127.0.0.1", f"-port={port}", f"-port.grpc={grpc}"
-        )
-        return f"127.0.0.1:{port}.{grpc}"
+COLUMNS = {
+    "ours": Column("ZephyrFS", start_plain),
+    "secure": Column("ZephyrFS, secure", start_secure),
+    "minio": Column("MinIO", start_minio, "minio", "minio-server"),
+    "garage": Column("Garage", partial(start_garage, syncs=True), "garage", "garage"),
+    "garage-nosync": Column("Garage, no sync", partial(start_garage, syncs=False), "garage", "garage"),
+    "seaweedfs": Column("SeaweedFS, no sync", start_seaweedfs, "weed", "seaweedfs"),
+}
+OLD = Column("ZephyrFS, old", start_plain)
 
-    for folder in ("master", "filer", "volume-0", "volume-1", "volume-2"):
-        (weed.root / folder).mkdir()
-    master = start(
-        "master",
-        "-ip=127.0.0.1",
-        "-mdir=master",
-        "-peers=none",
-        "-telemetry=false",
-        "-defaultReplication=002",
-        "-volumeSizeLimitMB=1024",
+# The results of all rounds, by the name of the load and the title of the column.
+Results = dict[str, dict[str, list[Result]]]
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(
+        prog="bench-gateway", usage="%(prog)s DIR compare [--systems LIST] [--old DIR] [--rounds COUNT]"
     )
-    for number in range(3):
-        start("volume", "-ip=127.0.0.1", f"-dir=volume-{number}", f"-master={master}", "-max=100")
-    filer = start("filer", "-ip=127.0.0.1", "-defaultStoreDir=filer", f"-master={master}", "-localSocket=filer/socket")
-    user = {"name": "bench", "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin"]}
-    (weed.root / "s3.json").write_text(json.dumps({"identities": [user]}))
-    return (
-        "http://"
-        + start("s3", f"-filer={filer}", "-config=s3.json", "-port.iceberg=0", "-localSocket=filer/s3").rsplit(".", 1)[
-            0
-        ]
+    parser.add_argument("binaries", type=Path, metavar="DIR", help="directory with our programs")
+    parser.add_argument("--systems", default=",".join(COLUMNS), metavar="LIST", help="default: %(default)s")
+    parser.add_argument("--old", type=Path, metavar="DIR", help="directory with the programs of another version")
+    parser.add_argument("--rounds", type=int, default=5, metavar="COUNT", help="default: %(default)s")
+    options = parser.parse_args()
+    options.systems = list(dict.fromkeys(options.systems.split(",")))
+    for name in options.systems:
+        if name not in COLUMNS:
+            parser.error(f"unknown system {name!r}; choose from {', '.join(COLUMNS)}")
+    if options.rounds < 1:
+        parser.error("--rounds must be at least 1")
+    return options
+
+
+def our_directory(binaries: Path) -> Path:
+    for program in ("coordinator", "store", "gateway"):
+        if not os.access(binaries / program, os.X_OK):
+            sys.exit(f"bench-gateway: {binaries} does not contain the program {program}")
+    return binaries.resolve()
+
+
+def peer_directory(name: str) -> Path:
+    column = COLUMNS[name]
+    path = shutil.which(column.program) or sys.exit(
+        f"bench-gateway: {column.program} is not on PATH. Install it, for example with `micromamba create --prefix DIR "
+        f"--channel conda-forge {column.package}`, and add DIR/bin to PATH. Or give --systems a list without {name}."
     )
+    return Path(path).absolute().parent
 
 
-def start_garage(garage: Deployment, sync: str) -> str:
-    def run(*arguments: str) -> None:
-        garage.run("garage", f"--config=garage-{sync}-0.toml", *arguments)
-
-    for number in range(3):
-        name, (rpc, port) = f"garage-{sync}-{number}", free_ports(2)
-        (garage.root / f"{name}.toml").write_text(f"""
-            metadata_dir = "{name}/meta"
-            data_dir = "{name}/data"
-            metadata_fsync = {sync}
-            data_fsync = {sync}
-            replication_factor = 3
-            compression_level = "none"
-            rpc_bind_addr = "127.0.0.1:{rpc}"
-            rpc_public_addr = "127.0.0.1:{rpc}"
-            rpc_secret = "{SECRET}"
-            s3_api = {{ s3_region = "us-east-1", api_bind_addr = "127.0.0.1:{port}" }}
-        """)
-        garage.start("garage", f"--config={name}.toml", "server", ready="S3 API server listening")
-        node = garage.run("garage", f"--config={name}.toml", "node", "id", "--quiet").strip()
-        if number:
-            run("node", "connect", node)
-        run("layout", "assign", f"--zone={number}", "--capacity=10G", node.split("@")[0])
-    run("layout", "apply", "--version=1")
-    run("key", "import", "--yes", KEY, SECRET)
-    run("key", "allow", "--create-bucket", KEY)
-    return f"http://127.0.0.1:{port}"
-
-
-def client(url: str, key: str = KEY, secret: str = SECRET) -> Any:
-    config = Config(signature_version="s3v4", retries={"total_max_attempts": 12}, proxies={})
-    s3 = boto3.client(
-        "s3", "us-east-1", endpoint_url=url, aws_access_key_id=key, aws_secret_access_key=secret, config=config
-    )
-    s3.create_bucket(Bucket="bench")
-    s3.put_object(Bucket="bench", Key="first", Body=os.urandom(1 << 20))
-    return s3
-
-
-def rate(s3: Any, operation: str, calls: list[tuple[dict[str, str], bytes]], connections: int) -> float:
-    """Returns calls per second. Each has its parameters, and the content to send or to find in its response."""
-    links = [
-        (urlsplit(s3.generate_presigned_url(operation, {"Bucket": "bench"} | given)), content)
-        for given, content in calls
+def selected_columns(options: argparse.Namespace) -> list[tuple[Column, Path]]:
+    """Returns each column with the directory of its programs, so that a missing one is reported before any start."""
+    selected = [
+        (COLUMNS[name], peer_directory(name) if COLUMNS[name].program else our_directory(options.binaries))
+        for name in options.systems
     ]
-    is_put = operation == "put_object"
+    if options.old:
+        selected.append((OLD, our_directory(options.old)))
+    return selected
 
-    def work(first: int) -> None:
-        with closing(http.client.HTTPConnection(links[0][0].netloc, timeout=120)) as connection:
-            for url, content in links[first::connections]:
-                connection.request("PUT" if is_put else "GET", f"{url.path}?{url.query}", content if is_put else None)
-                response = connection.getresponse()
-                answer = response.read()
-                assert response.status == 200 and (is_put or answer == content or content in answer), answer[:500]
 
-    os.sync()
-    began = time.monotonic()
-    with ThreadPoolExecutor(connections) as pool:
-        list(pool.map(work, range(connections)))
-    return len(calls) / (time.monotonic() - began)
+def report_progress(text: str) -> None:
+    print(time.strftime("%T"), text, file=sys.stderr)
+
+
+def run_rounds(systems: dict[str, System], rounds: int) -> Results:
+    results: Results = collections.defaultdict(lambda: collections.defaultdict(list))
+    for number in range(1, rounds + 1):
+        loads = loads_of_round(number)
+        # The order alternates, so that the background work of one system does not always slow down the same other one.
+        for title in list(systems)[:: 1 if number % 2 else -1]:
+            report_progress(f"round {number}: {title}")
+            for load in loads:
+                try:
+                    results[load.name][title].append(measure(systems[title], load))
+                except (WrongAnswerError, http.client.HTTPException, OSError) as error:
+                    sys.exit(f"bench-gateway: {title} failed at '{load.name}': {type(error).__name__}: {error}")
+    return results
+
+
+def rate_and_cpu(rounds: list[Result]) -> str:
+    cpu = median(sum(result.microseconds.values()) for result in rounds)
+    return f"{median(result.per_second for result in rounds):,.0f} ({cpu:,.0f})"
+
+
+def cpu_by_role(rounds: list[Result]) -> str:
+    return " / ".join(f"{median(result.microseconds[role] for result in rounds):,.0f}" for role in OUR_ROLES)
+
+
+def print_table(heading: str, titles: list[str], results: Results, cell: Callable[[list[Result]], str]) -> None:
+    rows = [[heading, *titles], ["---"] * (len(titles) + 1)]
+    rows += [[load, *(cell(measured[title]) for title in titles)] for load, measured in results.items()]
+    for row in rows:
+        print(f"| {' | '.join(row)} |")
 
 
 def main() -> None:
-    rates: dict[str, dict[str, list[float]]] = collections.defaultdict(lambda: collections.defaultdict(list))
-    with deployed(Path(sys.argv[1])) as network:
-        systems = {
-            "ZephyrFS, sync": client(network.add_gateway().s3, "zephyrfs", "zephyrfs"),
-            "Garage, sync": client(start_garage(installed(network, "garage"), "true")),
-            "Garage, no sync": client(start_garage(installed(network, "garage"), "false")),
-            "SeaweedFS, no sync": client(start_seaweedfs(installed(network, "weed"))),
-        }
-        for turn in range(ROUNDS):
-            for name, s3 in list(systems.items())[:: -1 if turn % 2 else 1]:
-                print(f"{time.strftime('%T')} round {turn + 1}: {name}", file=sys.stderr)
-                for label, count, size, connections in LOADS:
-                    calls = [({"Key": f"{turn}-{size}/{number:04}"}, os.urandom(size)) for number in range(count)]
-                    unit, factor = ("MiB/s", size >> 20) if size >> 20 else ("per s", 1)
-                    for verb in ("put", "get"):
-                        rates[f"{verb} {label}, {unit}"][name].append(
-                            factor * rate(s3, f"{verb}_object", calls, connections)
-                        )
-                lists = [({"Prefix": f"{turn}-4096/"}, b"<KeyCount>1000<")] * 10
-                rates["list 1,000 keys, per s"][name].append(rate(s3, "list_objects_v2", lists, 1))
-    print(f"| | {' | '.join(systems)} |\n{'| --- ' * (len(systems) + 1)}|")
-    for load, measured in rates.items():
-        print(f"| {load} |", *(f"{statistics.median(measured[name]):,.0f} |" for name in systems))
+    options = parse_options()
+    columns = selected_columns(options)
+    # By default, this signal would leave the servers and their data behind.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    with ExitStack() as stack:
+        systems = {}
+        for column, binaries in columns:
+            report_progress(f"starting {column.title}")
+            root = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+            systems[column.title] = column.start(Launcher(binaries, root, stack))
+        results = run_rounds(systems, options.rounds)
+        report_progress("stopping")
+    print_table("per second (server CPU time for each, in µs)", list(systems), results, rate_and_cpu)
+    if ours := [column.title for column, _ in columns if not column.program]:
+        print()
+        print_table(f"CPU time in µs: {' / '.join(OUR_ROLES)}", ours, results, cpu_by_role)
 
 
 main()
