@@ -15,8 +15,8 @@ COPY . .
 # The build directory is a cache mount, which exists only during this step. So the same step copies the program.
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/source/target,sharing=locked \
-    cargo build --release --locked --package zephyrfs-coordinator --package zephyrfs-store --package zephyrfs-gateway \
-    && install -D --target-directory=/built target/release/coordinator target/release/store target/release/gateway
+    cargo build --profile dist --locked --package zephyrfs-coordinator --package zephyrfs-store --package zephyrfs-gateway \
+    && install -D --target-directory=/built target/dist/coordinator target/dist/store target/dist/gateway
 
 FROM ${RUNTIME_IMAGE}
 LABEL org.opencontainers.image.title="ZephyrFS Coordinator" \

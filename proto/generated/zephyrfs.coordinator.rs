@@ -1729,6 +1729,9 @@ pub struct ReportChunksRequest {
     /// Results of up to 1,000 tasks of the type `verify`.
     #[prost(message, repeated, tag = "4")]
     pub verifications: ::prost::alloc::vec::Vec<Verification>,
+    /// The node has given vouchers for all of `chunks`, so they are probably recorded already.
+    #[prost(bool, tag = "5")]
+    pub has_vouched: bool,
 }
 /// Result of reading a chunk from the sources of a task.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2251,6 +2254,11 @@ pub struct UploadLimits {
     #[serde(default)]
     #[schema(required)]
     pub can_keep_attributes: bool,
+    /// Commits and compositions support `vouchers`.
+    #[prost(bool, tag = "11")]
+    #[serde(default)]
+    #[schema(required)]
+    pub takes_vouchers: bool,
 }
 /// The quota of a file.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2504,6 +2512,11 @@ pub struct UploadCommit {
     #[prost(string, repeated, tag = "5")]
     #[serde(default)]
     pub receipts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Up to 64 vouchers that nodes have given for these chunks instead of reporting them at once. Invalid ones are ignored.
+    #[prost(string, repeated, tag = "6")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
+    pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Results of commits.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2766,6 +2779,11 @@ pub struct ComposeFileRequest {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]
     pub keep_attributes: bool,
+    /// As in a commit, for the chunks of all sources.
+    #[prost(string, repeated, tag = "14")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
+    pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A current file, one of its versions, or an upload of the target.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]

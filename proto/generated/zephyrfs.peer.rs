@@ -329,6 +329,9 @@ pub struct StateDigest {
 pub struct GreetRequest {
     #[prost(message, optional, tag = "1")]
     pub sender: ::core::option::Option<Replica>,
+    /// The sender only measures the round trip, and needs nothing but the election timeout.
+    #[prost(bool, tag = "2")]
+    pub is_probe: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GreetReply {

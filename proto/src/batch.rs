@@ -30,6 +30,9 @@ pub struct Item {
     /// The writer wants proof that it has sent the content.
     #[prost(bool, tag = "4")]
     pub wants_receipt: bool,
+    /// The writer would pass a voucher on to the coordinator.
+    #[prost(bool, tag = "5")]
+    pub wants_voucher: bool,
 }
 
 /// The response that an item would get as a request of its own.
@@ -41,6 +44,9 @@ pub struct Reply {
     /// The content of a chunk that was read, the receipt for one that was stored, or the reason of a failure.
     #[prost(bytes = "bytes", tag = "2")]
     pub body: Bytes,
+    /// The voucher for a chunk that was stored; empty if the node has reported it.
+    #[prost(string, tag = "3")]
+    pub voucher: String,
 }
 
 /// Returns a body with these messages.

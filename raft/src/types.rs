@@ -103,31 +103,38 @@ pub enum LogData {
         /// The digest covers all rows, not only the latest writes.
         is_full: bool,
     },
+    /// Commands that are decided in this order, each with its own result. Needs data version 16.
+    Group(Arc<[LogCommand]>),
 }
 
 impl LogData {
+    /// Returns an entry with these commands. A single one has the form that all data versions know.
+    pub(crate) fn of(commands: Vec<LogCommand>) -> Self {
+        match <[_; 1]>::try_from(commands) {
+            Ok([only]) => Self::Command(only),
+            Err(commands) => Self::Group(commands.into()),
+        }
+    }
+
+    /// Returns the commands in the order in which they are decided.
+    pub(crate) fn commands(&self) -> &[LogCommand] {
+        match self {
+            Self::Command(command) => std::slice::from_ref(command),
+            Self::Group(commands) => commands,
+            Self::RaiseVersion(_) | Self::Checkpoint { .. } => &[],
+        }
+    }
+
     /// Size of the encoded content, except for a few bytes.
     pub(crate) fn size(&self) -> usize {
-        match self {
-            Self::Command(command) => command.encoded.bytes.len(),
-            Self::RaiseVersion(_) | Self::Checkpoint { .. } => 0,
-        }
+        let commands = self.commands().iter();
+        commands.map(|command| command.encoded.bytes.len()).sum()
     }
 
-    /// Measures the progress of a command.
-    pub(crate) fn measured_by(mut self, timeline: &Arc<Timeline>) -> Self {
-        if let Self::Command(command) = &mut self {
-            command.timeline = Some(Arc::clone(timeline));
-        }
-        self
-    }
-
-    /// Returns the progress of a command that this replica proposed.
-    pub(crate) fn timeline(&self) -> Option<&Timeline> {
-        match self {
-            Self::Command(command) => command.timeline.as_deref(),
-            Self::RaiseVersion(_) | Self::Checkpoint { .. } => None,
-        }
+    /// Returns the progress of the commands that this replica proposed.
+    pub(crate) fn timelines(&self) -> impl Iterator<Item = &Arc<Timeline>> {
+        let commands = self.commands().iter();
+        commands.filter_map(|command| command.timeline.as_ref())
     }
 }
 
@@ -137,6 +144,7 @@ impl fmt::Display for LogData {
             Self::Command(command) => command.fmt(f),
             Self::RaiseVersion(version) => write!(f, "raise the cluster's version to {version}"),
             Self::Checkpoint { .. } => f.write_str("checkpoint"),
+            Self::Group(commands) => write!(f, "{} commands ({} bytes)", commands.len(), self.size()),
         }
     }
 }
@@ -205,6 +213,14 @@ impl LogCommand {
         })
     }
 
+    /// Measures the progress of the command.
+    pub(crate) fn measured_by(self, timeline: &Arc<Timeline>) -> Self {
+        Self {
+            timeline: Some(Arc::clone(timeline)),
+            ..self
+        }
+    }
+
     /// The command.
     pub fn envelope(&self) -> &Envelope {
         &self.envelope
@@ -234,11 +250,6 @@ impl fmt::Display for LogCommand {
     }
 }
 
-/// Result of applying a log entry.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Outcome {
-    /// The entry contained no command.
-    Nothing,
-    /// A command was decided.
-    Decided(Arc<Decision>),
-}
+/// Result of applying a log entry: the decisions of its commands, in their order.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Outcome(pub Vec<Arc<Decision>>);

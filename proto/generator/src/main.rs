@@ -102,6 +102,12 @@ fn main() -> Result<(), Box<dyn Error>> {
             r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#,
         );
     }
+    for message in ["ComposeFileRequest", "UploadCommit"] {
+        builder = builder.field_attribute(
+            format!(".zephyrfs.coordinator.{message}.vouchers"),
+            r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#,
+        );
+    }
     builder = builder.field_attribute(
         ".zephyrfs.coordinator.CreateInvitationRequest.away_for",
         r#"#[serde(skip_serializing_if = "String::is_empty")]"#,

@@ -48,7 +48,7 @@ use crate::types::{Peer, RaftTypes};
 use cluster::{ForeignReplicas, JoinStatus, MemberReports, StoredEntries, Versions};
 use leader_contact::LeaderContact;
 use leadership_timer::LeadershipTimer;
-use proposing::Forwarder;
+use proposing::{Forwarder, WaitingCommands};
 use reading::ReadRounds;
 use takeover::Stalls;
 
@@ -72,6 +72,7 @@ pub struct RaftEngine<R: AsyncRuntime> {
     connections: Connections,
     probes: Connections,
     forwarder: Forwarder<R>,
+    waiting_commands: WaitingCommands,
     read_rounds: ReadRounds<R>,
     recent: Arc<Recent>,
     leader_contact: Arc<LeaderContact<R::Instant>>,

@@ -38,7 +38,11 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let engine = Weak::clone(&self.weak_self);
         drop(R::spawn(async move {
             // Every release answers this from memory, also before it belongs to a cluster.
-            let reply = R::timeout(MAX_MEASURED, service.greet(GreetRequest { sender: None })).await;
+            let request = GreetRequest {
+                sender: None,
+                is_probe: true,
+            };
+            let reply = R::timeout(MAX_MEASURED, service.greet(request)).await;
             let Some(engine) = engine.upgrade() else { return };
             let meter = engine.log.meter();
             let answer = reply.ok().and_then(Result::ok).map(|reply| ProbeAnswer {

@@ -98,6 +98,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             transport,
             routes,
             addresses,
+            waiting_commands: proposing::WaitingCommands::default(),
             read_rounds: ReadRounds::default(),
             recent,
             leader_contact: Arc::default(),

@@ -154,10 +154,12 @@ fn apply_entry<R: AsyncRuntime>(state: &mut State, entry: &crate::log::Entry<R>)
         EntryPayload::Normal(LogData::RaiseVersion(version)) => {
             state.header_mut().raise_version(*version, Version::NEWEST)?
         }
-        EntryPayload::Normal(LogData::Command(command)) => {
-            let decided = decide_command(state, AppliedIndex::new(log_id.index), command.envelope())?;
-            // Nothing is waiting for the response or watching the changes.
-            let (_answer, _changes) = write_decision(state, decided)?;
+        EntryPayload::Normal(data @ (LogData::Command(_) | LogData::Group(_))) => {
+            for command in data.commands() {
+                let decided = decide_command(state, AppliedIndex::new(log_id.index), command.envelope())?;
+                // Nothing is waiting for the response or watching the changes.
+                let (_answer, _changes) = write_decision(state, decided)?;
+            }
         }
     }
     state.header_mut().applied = Some(log_id);

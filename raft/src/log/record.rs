@@ -43,6 +43,8 @@ enum EntryKind {
     Checkpoint {
         is_full: bool,
     },
+    /// The data version and the length of each command that follows.
+    Group(Vec<(Version, u64)>),
 }
 
 /// Stored vote.
@@ -78,6 +80,13 @@ pub(crate) fn encode_entry<R: AsyncRuntime>(entry: &Entry<R>) -> Result<Vec<u8>,
             };
             [&head(kind)?, &bytes[..]].concat()
         }
+        EntryPayload::Normal(LogData::Group(commands)) => {
+            let encoded = || commands.iter().map(LogCommand::encoded);
+            let layout = encoded().map(|one| (one.version, one.bytes.len() as u64));
+            let mut bytes = head(EntryKind::Group(layout.collect()))?;
+            encoded().for_each(|one| bytes.extend_from_slice(&one.bytes));
+            bytes
+        }
         EntryPayload::Normal(LogData::RaiseVersion(version)) => head(EntryKind::RaiseVersion(*version))?,
         EntryPayload::Normal(LogData::Checkpoint { is_full }) => {
             head(EntryKind::Checkpoint { is_full: *is_full })?
@@ -108,6 +117,7 @@ pub(crate) fn decode_entry<R: AsyncRuntime>(index: u64, bytes: &[u8]) -> Result<
         EntryKind::VersionedCommand(version) => command(version)?,
         EntryKind::RaiseVersion(version) => EntryPayload::Normal(LogData::RaiseVersion(version)),
         EntryKind::Checkpoint { is_full } => EntryPayload::Normal(LogData::Checkpoint { is_full }),
+        EntryKind::Group(layout) => EntryPayload::Normal(decode_group(&layout, rest).map_err(unknown)?),
         EntryKind::Membership => EntryPayload::Membership(decode_membership(rest)?),
     };
     let leader_id = LeaderTerm::new(head.term);
@@ -115,6 +125,19 @@ pub(crate) fn decode_entry<R: AsyncRuntime>(index: u64, bytes: &[u8]) -> Result<
         log_id: openraft::LogId { leader_id, index },
         payload,
     })
+}
+
+fn decode_group(layout: &[(Version, u64)], mut bytes: &[u8]) -> Result<LogData, String> {
+    let mut commands = Vec::new();
+    for &(version, length) in layout {
+        let length = usize::try_from(length).unwrap_or(usize::MAX);
+        let command = bytes.split_off(..length).ok_or("a command is incomplete")?;
+        commands.push(LogCommand::decode(command, version).map_err(|error| error.to_string())?);
+    }
+    if !bytes.is_empty() {
+        return Err(format!("{} bytes follow the last command", bytes.len()));
+    }
+    Ok(LogData::Group(commands.into()))
 }
 
 /// Decodes only the id of an entry.

@@ -156,9 +156,8 @@ impl<R: AsyncRuntime> Tail<R> {
 
 /// About how many bytes an entry takes in memory and on the wire.
 pub(super) fn size_of<R: AsyncRuntime>(entry: &Entry<R>) -> usize {
-    ENTRY_OVERHEAD
-        + match &entry.payload {
-            EntryPayload::Normal(data) => data.size(),
-            EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-        }
+    match &entry.payload {
+        EntryPayload::Normal(data) => ENTRY_OVERHEAD * data.commands().len().max(1) + data.size(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => ENTRY_OVERHEAD,
+    }
 }

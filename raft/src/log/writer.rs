@@ -196,10 +196,10 @@ pub(super) fn report_progress<R: AsyncRuntime>(
 ) {
     let mut now = None;
     for entry in entries {
-        if let EntryPayload::Normal(data) = &entry.payload
-            && let Some(timeline) = data.timeline()
-        {
-            report(timeline, *now.get_or_insert_with(|| meter.now()));
+        if let EntryPayload::Normal(data) = &entry.payload {
+            for timeline in data.timelines() {
+                report(timeline, *now.get_or_insert_with(|| meter.now()));
+            }
         }
     }
 }

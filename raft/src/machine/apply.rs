@@ -7,7 +7,6 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::type_config::AsyncRuntime;
 use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::{EntryPayload, OptionalSend};
-use zephyrfs_core::Envelope;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::event::{Change, ClusterChanged};
 use zephyrfs_core::units::AppliedIndex;
@@ -19,7 +18,7 @@ use crate::error::StoreError;
 use crate::log::{log_id_from_record, log_id_to_record, membership_to_record};
 use crate::recent::{Decision, Recent};
 use crate::state::{LogIdRecord, MembershipRecord, State};
-use crate::types::{LogData, Outcome, RaftTypes};
+use crate::types::{LogCommand, LogData, Outcome, RaftTypes};
 
 pub(crate) struct Machine<R> {
     store: Arc<StateStore>,
@@ -56,7 +55,7 @@ impl<R: AsyncRuntime> Machine<R> {
         match &entry.payload {
             EntryPayload::Blank => {
                 self.finish_entry(&mut self.store.write(), log_id, Vec::new());
-                Ok(Outcome::Nothing)
+                Ok(Outcome::default())
             }
             EntryPayload::Membership(membership) => {
                 let mut state = self.store.write();
@@ -69,37 +68,50 @@ impl<R: AsyncRuntime> Machine<R> {
                 let changes = changes.into_iter().collect();
                 state.header_mut().membership = Some((Some(log_id), record));
                 self.finish_entry(&mut state, log_id, changes);
-                Ok(Outcome::Nothing)
+                Ok(Outcome::default())
             }
-            EntryPayload::Normal(LogData::Command(command)) => self.apply_command(log_id, command.envelope()),
+            EntryPayload::Normal(data @ (LogData::Command(_) | LogData::Group(_))) => {
+                self.apply_commands(log_id, data.commands())
+            }
             EntryPayload::Normal(LogData::Checkpoint { .. }) => {
                 let mut state = self.store.write();
                 let digest = state.checkpoint()?;
                 self.finish_entry(&mut state, log_id, Vec::new());
                 drop(state);
                 self.store.digests().record_writes(log_id.index, digest);
-                Ok(Outcome::Nothing)
+                Ok(Outcome::default())
             }
             EntryPayload::Normal(LogData::RaiseVersion(version)) => {
                 let mut state = self.store.write();
                 state.header_mut().raise_version(*version, self.newest_version)?;
                 self.finish_entry(&mut state, log_id, Vec::new());
                 tracing::info!(%version, "The cluster upgraded its data version; older releases can no longer join");
-                Ok(Outcome::Nothing)
+                Ok(Outcome::default())
             }
         }
     }
 
-    fn apply_command(&self, log_id: LogIdRecord, envelope: &Envelope) -> Result<Outcome, StoreError> {
+    fn apply_commands(&self, log_id: LogIdRecord, commands: &[LogCommand]) -> Result<Outcome, StoreError> {
         let index = AppliedIndex::new(log_id.index);
-        // Nothing else writes to the state, so the decision is still valid when it is written.
-        let decided = decide_command(&self.store.read(), index, envelope)?;
+        let decide = |state: &State, command: &LogCommand| decide_command(state, index, command.envelope());
+        // A large command is alone in its entry, and reads continue while it is decided. Nothing else writes to the state, so
+        // the decision is still valid when it is written.
+        let first = commands.first().map(|first| decide(&self.store.read(), first));
+        let mut first = first.transpose()?;
+        // Neither readers nor the disk may see a part of an entry.
         let mut state = self.store.write();
-        let (result, changes) = write_decision(&mut state, decided)?;
-        self.finish_entry(&mut state, log_id, changes);
-        let decision = Arc::new(Decision { index, result });
-        self.recent.add(envelope.proposal.id, Arc::clone(&decision));
-        Ok(Outcome::Decided(decision))
+        let (mut decisions, mut all_changes) = (Vec::with_capacity(commands.len()), Vec::new());
+        for command in commands {
+            let decided = first.take().map_or_else(|| decide(&state, command), Ok)?;
+            let (result, changes) = write_decision(&mut state, decided)?;
+            all_changes.extend(changes);
+            let decision = Arc::new(Decision { index, result });
+            let id = command.envelope().proposal.id;
+            self.recent.add(id, Arc::clone(&decision));
+            decisions.push(decision);
+        }
+        self.finish_entry(&mut state, log_id, all_changes);
+        Ok(Outcome(decisions))
     }
 
     /// Records an applied entry and its changes.

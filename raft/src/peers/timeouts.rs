@@ -172,6 +172,13 @@ impl Timeouts {
         *self.election.lock()
     }
 
+    /// Shortest round trip to any peer; zero if none is measured. A busy machine hardly lengthens it.
+    pub(crate) fn nearest_peer(&self) -> Duration {
+        let lines = self.lines.lock();
+        let round_trips = lines.values().flat_map(|line| &line.round_trips);
+        round_trips.min().copied().unwrap_or_default()
+    }
+
     /// Extends a timeout that suits a LAN, so that it suits the slowest peer.
     pub(crate) fn extend(&self, on_lan: Duration) -> Duration {
         let slowest = self.lines.lock().values().map(|line| line.timeout).max();

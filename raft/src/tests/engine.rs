@@ -1,11 +1,13 @@
 //! The engine on files and in memory.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
 use tempfile::TempDir;
 use zephyrfs_core::command::{LocationChange, UnregisterNode, UpdateChunkLocations};
 use zephyrfs_core::engine::{Consistency, Engine, EngineError, Freshness};
+use zephyrfs_core::event::Change;
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::placement::{Candidate, Topology};
 use zephyrfs_core::repair::Sieve;
@@ -98,14 +100,26 @@ async fn concurrent_writes_are_applied_once() {
         engine.execute(node(id), TIMEOUT).await.unwrap();
     }
     let writes = (0..500).map(|number| engine.execute(file(&format!("f{number}"), 8), TIMEOUT));
-    let mut indexes: Vec<_> = join_all(writes)
-        .await
-        .into_iter()
-        .map(|done| done.unwrap().index)
-        .collect();
-    indexes.sort_unstable();
-    indexes.dedup();
-    assert_eq!(indexes.len(), 500, "writes share an index");
+    let before = engine.totals().index;
+    let mut answered = BTreeMap::new();
+    for (number, done) in join_all(writes).await.into_iter().enumerate() {
+        answered.insert(FileId::from(format!("f{number}")), done.unwrap().index);
+    }
+
+    // Writes may share an index. Each must have one event, at the index of its response.
+    let (mut applied, mut after) = (BTreeMap::new(), before);
+    while after < engine.totals().index {
+        let events = engine.events(after, 100, TIMEOUT).await.unwrap();
+        for group in &events.groups {
+            for change in group.changes.iter() {
+                if let Change::File(id, _) = change {
+                    assert_eq!(applied.insert(id.clone(), group.index), None, "{change:?}");
+                }
+            }
+        }
+        after = events.through;
+    }
+    assert_eq!(applied, answered);
     assert_eq!(
         (engine.totals().value.files, engine.totals().value.chunks),
         (500, 4_000)

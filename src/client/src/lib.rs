@@ -55,7 +55,7 @@ pub use files::{KeyUse, RotateOptions};
 #[doc(hidden)]
 pub use nodes::forwarding;
 pub use nodes::forwarding::Forwarding;
-pub use nodes::{Download, NodeClient, NodeError, RECEIPT, RECEIVED_BYTES};
+pub use nodes::{Download, NodeClient, NodeError, RECEIPT, RECEIVED_BYTES, VOUCHER};
 pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};
 pub use reqwest::{StatusCode, Url};
 pub use response::ApiResponse;

@@ -1,6 +1,6 @@
 //! Lets small files that are completed at the same time share their syncs.
 //!
-//! A few files are fastest with a thread and syncs for each. Once many wait for the disk, they are collected into batches. One
+//! A file that finds the disk idle is finished at once, with its own syncs. Those that arrive meanwhile form the next batch. One
 //! thread writes a batch, and syncs the whole file system.
 
 use std::io;
@@ -8,20 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{Instant, sleep};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::files::{OpenFile, SyncAll};
 use crate::panics::{Panicked, blocking};
-
-/// Fewer files are faster with their own syncs.
-const MIN_BATCH: usize = 16;
-/// A batch of this size waits for no further files.
-const FULL_BATCH: usize = 64;
-
-/// A batch grows until no file has arrived for `PAUSE`, but no longer than `MAX_WAIT`.
-const PAUSE: Duration = Duration::from_millis(8);
-const MAX_WAIT: Duration = Duration::from_millis(100);
 
 /// Time without batches after a file system could not be synced as a whole.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -81,12 +72,8 @@ impl SharedSync {
 /// Gets the result of a file, or the file itself if no batch takes it.
 type Reply<F> = oneshot::Sender<Result<<F as NewFile>::Output, F>>;
 
-/// Finishes new files, in batches if there are many. Each disk needs its own, so that a slow one delays no other.
-pub struct Batches<F: NewFile> {
-    /// One permit for each file that is being finished outside of a batch.
-    alone: Semaphore,
-    state: Mutex<State<F>>,
-}
+/// Finishes new files in batches. Each disk needs its own, so that a slow one delays no other.
+pub struct Batches<F: NewFile>(Mutex<State<F>>);
 
 enum State<F: NewFile> {
     Idle,
@@ -96,10 +83,7 @@ enum State<F: NewFile> {
 
 impl<F: NewFile> Default for Batches<F> {
     fn default() -> Self {
-        Self {
-            alone: Semaphore::new(MIN_BATCH),
-            state: Mutex::new(State::Idle),
-        }
+        Self(Mutex::new(State::Idle))
     }
 }
 
@@ -132,59 +116,44 @@ impl<F: NewFile> Batches<F> {
                 Err(file) => file,
             },
         };
-        let _counted = self.alone.try_acquire();
         finish_alone(file).await
     }
 
     /// Returns the file unless it joins a batch.
     fn enqueue(self: &Arc<Self>, file: F, reply: Reply<F>) -> Option<F> {
-        match &mut *self.state.lock() {
+        match &mut *self.0.lock() {
             State::Collecting(waiting) => waiting.push((file, reply)),
             State::PausedUntil(end) if Instant::now() < *end => return Some(file),
-            _ if self.alone.available_permits() > 0 => return Some(file),
             state => {
                 *state = State::Collecting(vec![(file, reply)]);
-                tokio::spawn(Arc::clone(self).collect());
+                tokio::spawn(Arc::clone(self).finish_waiting());
             }
         }
         None
     }
 
-    /// Finishes batches until too few files arrive.
-    async fn collect(self: Arc<Self>) {
-        let next = loop {
-            if self.wait_for_files().await < MIN_BATCH {
-                break State::Idle;
-            }
-            let batch = self.switch_to(State::Collecting(Vec::new()));
+    /// Finishes batches until no file waits.
+    async fn finish_waiting(self: Arc<Self>) {
+        while let Some(batch) = self.next_batch() {
             if blocking(|| finish_batch(batch)).await != Ok(true) {
-                break State::PausedUntil(Instant::now() + RETRY_AFTER);
+                let paused = State::PausedUntil(Instant::now() + RETRY_AFTER);
+                let before = std::mem::replace(&mut *self.0.lock(), paused);
+                if let State::Collecting(waiting) = before {
+                    hand_back(waiting);
+                }
+                return;
             }
-        };
-        hand_back(self.switch_to(next));
-    }
-
-    /// Returns the number of waiting files once it is not worth waiting for more.
-    async fn wait_for_files(&self) -> usize {
-        let (began, mut before) = (Instant::now(), 0);
-        loop {
-            let count = match &*self.state.lock() {
-                State::Collecting(waiting) => waiting.len(),
-                State::Idle | State::PausedUntil(_) => 0,
-            };
-            if count >= FULL_BATCH || (count > 0 && count == before) || began.elapsed() >= MAX_WAIT {
-                return count;
-            }
-            before = count;
-            sleep(PAUSE).await;
         }
     }
 
-    /// Returns the files that were waiting.
-    fn switch_to(&self, next: State<F>) -> Vec<(F, Reply<F>)> {
-        match std::mem::replace(&mut *self.state.lock(), next) {
-            State::Collecting(waiting) => waiting,
-            State::Idle | State::PausedUntil(_) => Vec::new(),
+    /// Takes the waiting files. Without any, the next file starts another task.
+    fn next_batch(&self) -> Option<Vec<(F, Reply<F>)>> {
+        match &mut *self.0.lock() {
+            State::Collecting(waiting) if !waiting.is_empty() => Some(std::mem::take(waiting)),
+            state => {
+                *state = State::Idle;
+                None
+            }
         }
     }
 }
@@ -193,7 +162,11 @@ impl<F: NewFile> Batches<F> {
 fn finish_batch<F: NewFile>(mut batch: Vec<(F, Reply<F>)>) -> bool {
     batch.retain(|(_, reply)| !reply.is_closed());
     let (files, replies): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
-    let Some(syncs) = Syncs::shared_by(&files) else {
+    let syncs = match files.len() {
+        0 | 1 => Some(Syncs::default()),
+        _ => Syncs::shared_by(&files),
+    };
+    let Some(syncs) = syncs else {
         hand_back(files.into_iter().zip(replies));
         return false;
     };

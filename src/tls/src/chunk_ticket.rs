@@ -125,7 +125,7 @@ impl<'t> Receipt<'t> {
     }
 }
 
-/// The key with which a replica signs tickets and receipts.
+/// The key with which a replica signs tickets and receipts, or a storage node its vouchers.
 pub struct TicketKey {
     pair: Ed25519KeyPair,
     id: String,
@@ -176,7 +176,7 @@ impl TicketKey {
         format!("{}.{}", self.id, self.sign(["receipt", holder, chunk]))
     }
 
-    fn sign(&self, parts: [&str; 3]) -> String {
+    pub(crate) fn sign(&self, parts: [&str; 3]) -> String {
         URL_SAFE_NO_PAD.encode(self.pair.sign(message(parts).as_bytes()))
     }
 }
@@ -190,7 +190,7 @@ fn message(parts: [&str; 3]) -> String {
     parts.join("\n")
 }
 
-fn verify(public_key: &[u8], parts: [&str; 3], signature: &str) -> bool {
+pub(crate) fn verify(public_key: &[u8], parts: [&str; 3], signature: &str) -> bool {
     let key = UnparsedPublicKey::new(&ED25519, public_key);
     let signature = URL_SAFE_NO_PAD.decode(signature);
     signature.is_ok_and(|signature| key.verify(message(parts).as_bytes(), &signature).is_ok())

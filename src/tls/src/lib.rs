@@ -33,6 +33,7 @@ pub mod succession;
 mod tests;
 mod ticket;
 mod token;
+mod voucher;
 
 pub use accept::{Acceptor, ServerStream};
 pub use certificates::{Certificates, Expiry, NewFiles};
@@ -54,3 +55,4 @@ pub use rustls::ClientConfig;
 pub use subject::{ORGANIZATION_PREFIX, REPLICA, Subject, serial_number};
 pub use ticket::{TICKET_VALIDITY, Ticket, secret_digest};
 pub use token::{InvalidToken, PREFIX as TOKEN_PREFIX, Token, token_id};
+pub use voucher::{SignedVoucher, VOUCHER_KEY_CAPABILITY, Voucher};

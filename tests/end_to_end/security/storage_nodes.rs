@@ -351,6 +351,7 @@ async fn each_chunk_of_a_batch_needs_its_own_ticket_and_content() {
         (&write, "two", Some("two"), 401),
     ];
     let items = cases.map(|(ticket, chunk, content, _)| Item {
+        wants_voucher: false,
         chunk_id: hash(chunk),
         authorization: ticket.into(),
         content: content.map(Into::into),

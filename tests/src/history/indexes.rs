@@ -78,10 +78,11 @@ fn boxed(operation: &Operation) -> Box<Operation> {
     Box::new(operation.clone())
 }
 
+/// Commands can share an index, but not two for the same key.
 fn check_unique_indexes(history: &[Operation]) -> Result<(), Contradiction> {
     let mut by_index = HashMap::new();
     for operation in history.iter().filter(|operation| operation.effect.is_command()) {
-        if let Some(other) = by_index.insert(operation.position.index(), operation) {
+        if let Some(other) = by_index.insert((&operation.key, operation.position.index()), operation) {
             return Err(Contradiction::DuplicateIndex(boxed(other), boxed(operation)));
         }
     }

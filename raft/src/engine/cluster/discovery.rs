@@ -107,6 +107,13 @@ impl<R: AsyncRuntime> RaftEngine<R> {
 
     /// Answers another replica that asks for this one's identity.
     pub(in crate::engine) fn handle_greet(&self, request: &GreetRequest) -> GreetReply {
+        let election_timeout_ms = u32::try_from(self.timeouts.election().0.as_millis()).unwrap_or(u32::MAX);
+        if request.is_probe {
+            return GreetReply {
+                election_timeout_ms,
+                ..GreetReply::default()
+            };
+        }
         let mut stored_index = 0;
         if let Some(sender) = &request.sender {
             self.record_report(sender);
@@ -134,7 +141,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             found: self.join_status.discovered(),
             leader_address: self.leader().map(|leader| leader.address).unwrap_or_default(),
             stored_index,
-            election_timeout_ms: u32::try_from(self.timeouts.election().0.as_millis()).unwrap_or(u32::MAX),
+            election_timeout_ms,
         }
     }
 
@@ -149,6 +156,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             let timeout = self.timeouts.extend_for(&address, GREET_TIMEOUT);
             let service = self.connection_to(&address);
             let request = GreetRequest {
+                is_probe: false,
                 sender: Some(self.describe_self()),
             };
             (address, greet::<R>(&*service, request, timeout).await)

@@ -68,6 +68,7 @@ impl FormerPeers {
         let requests = self.addresses.iter().map(async |address| {
             let service = transport.reach(address, ConnectionPurpose::Requests, timeout);
             let request = GreetRequest {
+                is_probe: false,
                 // Without its address, which the others would use even if this turns out to be a copy.
                 sender: (self.own.raft_id != 0).then(|| Replica {
                     address: String::new(),

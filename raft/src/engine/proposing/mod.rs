@@ -4,6 +4,7 @@
 //! command took effect, and accepts it only if it did not: see [`crate::recent`].
 
 mod batches;
+mod groups;
 mod inbound;
 mod leader;
 mod leader_lookup;
@@ -12,7 +13,7 @@ mod outbound;
 mod outcome;
 mod send_state;
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use openraft::async_runtime::Select2;
@@ -24,6 +25,7 @@ use zephyrfs_core::engine::{At, EngineError};
 use zephyrfs_core::{Command, Proposal, Response};
 use zephyrfs_trace::Stage;
 
+pub(super) use groups::WaitingCommands;
 pub(super) use leader::Leader;
 pub(super) use outbound::Forwarder;
 use outcome::ProposalOutcome;
@@ -32,7 +34,6 @@ use send_state::SendState;
 use super::RaftEngine;
 use crate::recent::{Decision, Lookup};
 use crate::responder::CommandResponder;
-use crate::timeline::{ReportOnDrop, Timeline};
 use crate::types::{LeaderTerm, LogCommand, LogData, Outcome};
 
 /// Unit for counting the bytes of pending commands. A small command takes one.
@@ -188,6 +189,10 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         permit: Arc<OwnedSemaphorePermit>,
     ) -> ProposalOutcome {
         if let Some(above) = sent_before {
+            // The log does not show yet that this leader has accepted the command.
+            if self.waiting_commands.contains(proposal.id) {
+                return ProposalOutcome::NotAccepted;
+            }
             // When a majority confirms that this replica is the leader, all entries that earlier leaders committed are
             // applied here. Their other entries can no longer be committed.
             if self.wait_for_committed(term).await.is_err() {
@@ -219,7 +224,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             return ProposalOutcome::Refused(error);
         }
         match LogCommand::stamped(self.cluster_time(), proposal, encoded) {
-            Ok(command) => self.append(LogData::Command(command), term, permit).await,
+            Ok(command) => self.append_command(command, term, permit).await,
             Err(error) => ProposalOutcome::Refused(EngineError::Failed {
                 reason: format!("cannot encode a command: {error}"),
             }),
@@ -250,7 +255,8 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             return;
         };
         if let Ok(permit) = self.admit(1) {
-            self.append(data, leader.term, Arc::new(permit)).await;
+            let appended = self.append(data, leader.term, vec![Arc::new(permit)]).await;
+            drop(appended.await);
         }
     }
 
@@ -266,48 +272,41 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         Err(EngineError::unsupported(needed, current))
     }
 
-    /// Appends an entry to the log, only as the leader of `term`.
-    async fn append(&self, data: LogData, term: u64, permit: Arc<OwnedSemaphorePermit>) -> ProposalOutcome {
-        if !self.has_quorum() {
-            return ProposalOutcome::NotAccepted;
-        }
-        let timeline = Timeline::start(self.log.meter(), self.voters() == 1);
-        let data = data.measured_by(&timeline);
-        let (responder, result) = CommandResponder::new(permit, Arc::clone(&timeline));
-        let _stages = ReportOnDrop(timeline);
-        let leader = LeaderTerm::new(term);
-        let write = self.raft.write(data).with_leader(leader).responder(responder);
-        if let Err(fatal) = write.await {
-            return self.stopped(&fatal.to_string());
-        }
-        // No result means that the Raft task ended. The command may be in the log.
-        let Ok(written) = result.await else {
-            return self.stopped("no result");
+    /// Appends an entry to the log, only as the leader of `term`. Returns a future of its result, which is the same for all its
+    /// commands unless they are decided.
+    async fn append(
+        &self,
+        data: LogData,
+        term: u64,
+        permits: Vec<Arc<OwnedSemaphorePermit>>,
+    ) -> impl Future<Output = Result<Outcome, ProposalOutcome>> + use<R> {
+        let (responder, result) = CommandResponder::new(permits, data.timelines().cloned().collect());
+        let accepted = if self.has_quorum() {
+            let write = self.raft.write(data).with_leader(LeaderTerm::new(term));
+            let written = write.responder(responder).await;
+            written.map_err(|fatal| stopped(Some(self), &fatal.to_string()))
+        } else {
+            Err(ProposalOutcome::NotAccepted)
         };
-        match written.map(|written| written.data) {
-            Ok(Outcome::Decided(decision)) => ProposalOutcome::Decided(decision),
-            Ok(Outcome::Nothing) => ProposalOutcome::Refused(EngineError::Failed {
-                reason: "a command was applied as an empty entry".to_owned(),
-            }),
-            Err(ClientWriteError::ForwardToLeader(_)) => ProposalOutcome::NotAccepted,
-            Err(ClientWriteError::LogEntryDiscarded(_)) => {
-                ProposalOutcome::Lost("the leader changed while the write was pending".to_owned())
-            }
-            Err(
-                error
-                @ (ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_)),
-            ) => ProposalOutcome::Refused(EngineError::Failed {
-                reason: format!("a command was treated as a membership change: {error}"),
-            }),
+        let engine = Weak::clone(&self.weak_self);
+        async move {
+            accepted?;
+            // No result means that the Raft task ended. The entry may be in the log.
+            let Ok(written) = result.await else {
+                return Err(stopped(engine.upgrade().as_deref(), "no result"));
+            };
+            written.map(|written| written.data).map_err(|error| match error {
+                ClientWriteError::ForwardToLeader(_) => ProposalOutcome::NotAccepted,
+                ClientWriteError::LogEntryDiscarded(_) => {
+                    ProposalOutcome::Lost("the leader changed while the write was pending".to_owned())
+                }
+                ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_) => {
+                    ProposalOutcome::Refused(EngineError::Failed {
+                        reason: format!("a command was treated as a membership change: {error}"),
+                    })
+                }
+            })
         }
-    }
-
-    /// The Raft task ended while it had a command.
-    fn stopped(&self, cause: &str) -> ProposalOutcome {
-        let reason = self.failure().unwrap_or_else(|| cause.to_owned());
-        ProposalOutcome::Lost(format!(
-            "the leader stopped while the write was pending: {reason}"
-        ))
     }
 
     /// Reserves memory for a command until it is applied, or rejects it if too many are pending.
@@ -322,6 +321,15 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                 },
             })
     }
+}
+
+/// The Raft task ended while it had a command.
+fn stopped<R: AsyncRuntime>(engine: Option<&RaftEngine<R>>, cause: &str) -> ProposalOutcome {
+    let failure = engine.and_then(RaftEngine::failure);
+    let reason = failure.as_deref().unwrap_or(cause);
+    ProposalOutcome::Lost(format!(
+        "the leader stopped while the write was pending: {reason}"
+    ))
 }
 
 fn to_result(decision: Arc<Decision>) -> Result<At<Response>, EngineError> {

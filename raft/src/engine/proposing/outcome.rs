@@ -9,6 +9,7 @@ use zephyrfs_core::units::AppliedIndex;
 use crate::recent::Decision;
 
 /// Result of one attempt to propose a command.
+#[derive(Clone)]
 pub(super) enum ProposalOutcome {
     /// The command was decided.
     Decided(Arc<Decision>),

@@ -30,8 +30,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, PartialEq)]
 pub(super) struct CommittedLog {
     pub(super) index: AppliedIndex,
-    /// Term and command, if any, by index.
-    pub(super) log: BTreeMap<u64, (u64, Option<Envelope>)>,
+    /// Term and commands by index.
+    pub(super) log: BTreeMap<u64, (u64, Vec<Envelope>)>,
     /// Data versions by the index at which they began.
     versions: BTreeMap<u64, Version>,
     /// Encoded rows.
@@ -57,13 +57,15 @@ impl CommittedLog {
         });
         let versions = raised.collect();
         let log = entries.into_iter().map(|entry| {
-            let command = match &entry.payload {
-                EntryPayload::Normal(LogData::Command(command)) => Some(command.envelope().clone()),
-                EntryPayload::Normal(LogData::RaiseVersion(_) | LogData::Checkpoint { .. })
-                | EntryPayload::Blank
-                | EntryPayload::Membership(_) => None,
+            let commands = match &entry.payload {
+                EntryPayload::Normal(data) => data.commands(),
+                EntryPayload::Blank | EntryPayload::Membership(_) => &[],
             };
-            (entry.log_id.index, (entry.log_id.leader_id.term, command))
+            let envelopes = commands.iter().map(|command| command.envelope().clone());
+            (
+                entry.log_id.index,
+                (entry.log_id.leader_id.term, envelopes.collect()),
+            )
         });
         Self {
             index,
@@ -187,15 +189,12 @@ impl CommittedLog {
                     outcome: WriteResult::Decided(_, result),
                     ..
                 } => {
-                    let (applied_id, applied_result) = replay
+                    let (_, applied_result) = replay
                         .last
-                        .as_ref()
-                        .unwrap_or_else(|| panic!("no command at {index}: {call:?}"));
-                    assert_eq!(
-                        (applied_id, applied_result),
-                        (id, result),
-                        "another command or result at {index}"
-                    );
+                        .iter()
+                        .find(|(applied_id, _)| applied_id == id)
+                        .unwrap_or_else(|| panic!("the command is not at {index}: {call:?}"));
+                    assert_eq!(applied_result, result, "another result at {index}");
                 }
                 Operation::Read {
                     freshness, file, row, ..
@@ -214,7 +213,7 @@ impl CommittedLog {
     pub(super) fn commands(&self) -> impl Iterator<Item = (u64, &Envelope)> {
         self.log
             .iter()
-            .filter_map(|(index, (_, command))| Some((*index, command.as_ref()?)))
+            .flat_map(|(index, (_, commands))| commands.iter().map(|command| (*index, command)))
     }
 }
 
@@ -269,8 +268,8 @@ struct Replay<'a> {
     committed: &'a CommittedLog,
     model: Model,
     at: u64,
-    /// Id and result of the command at this index.
-    last: Option<(RequestId, Result<Response, Rejection>)>,
+    /// Ids and results of the commands at this index.
+    last: Vec<(RequestId, Result<Response, Rejection>)>,
 }
 
 impl<'a> Replay<'a> {
@@ -279,7 +278,7 @@ impl<'a> Replay<'a> {
             committed,
             model: Model::default(),
             at: 0,
-            last: None,
+            last: Vec::new(),
         }
     }
 
@@ -288,23 +287,23 @@ impl<'a> Replay<'a> {
         if to <= self.at {
             return;
         }
-        for (index, (term, command)) in self.committed.log.range(self.at + 1..=to) {
+        for (index, (term, commands)) in self.committed.log.range(self.at + 1..=to) {
             let versions = self
                 .committed
                 .versions
                 .range(..index)
                 .map(|(_, version)| *version);
             self.model.set_version(versions.max().unwrap_or(Version::FIRST));
-            self.last = command.as_ref().map(|envelope| {
+            let mut changes = Vec::new();
+            self.last.clear();
+            for envelope in commands {
                 let result = self.model.apply(envelope, AppliedIndex::new(*index));
-                (envelope.proposal.id, result)
-            });
+                self.last.push((envelope.proposal.id, result));
+                changes.extend_from_slice(self.model.changes());
+            }
             let (before, _) = self.committed.log[&(index - 1)];
             let began = (before != *term).then_some(*term);
-            let changes = self.last.as_ref().map(|_| self.model.changes().to_vec());
-            self.committed
-                .reported
-                .check(*index, began, changes.unwrap_or_default());
+            self.committed.reported.check(*index, began, changes);
         }
         self.at = to;
     }

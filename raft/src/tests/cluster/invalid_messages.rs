@@ -296,7 +296,13 @@ async fn send_random_message(peer: &dyn PeerService, route: Option<Route>, rando
                 address: String::from_utf8_lossy(&random_bytes(random)).into_owned(),
                 ..Replica::default()
             });
-            drop(peer.greet(GreetRequest { sender }).await);
+            drop(
+                peer.greet(GreetRequest {
+                    sender,
+                    is_probe: false,
+                })
+                .await,
+            );
         }
         8 => {
             let request = FormRequest {

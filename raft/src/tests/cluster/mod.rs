@@ -6,6 +6,7 @@ mod committed_log;
 mod comparison;
 mod forming;
 mod full_disks;
+mod groups;
 mod invalid_messages;
 mod leader_outage;
 mod leader_reports;

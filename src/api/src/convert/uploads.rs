@@ -103,7 +103,7 @@ impl Convert<FileResults<FileOutcome>> for wire::CommitUploadsResponse {
 
 fields!(limits: UploadLimits => {
     max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length, can_compose, requires_encryption, quota,
-    can_keep_attributes,
+    can_keep_attributes, takes_vouchers,
     timeout_seconds: limits.timeout.as_secs(),
 } for wire::UploadLimits);
 

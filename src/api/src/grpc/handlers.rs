@@ -518,6 +518,7 @@ impl CoordinatorService for Handlers {
                 chunks,
                 removed,
                 verifications,
+                has_vouched,
             },
         ) = accept(request)?;
         let chunks = chunks.into_iter().map(ChunkDescription::convert).collect();
@@ -526,6 +527,7 @@ impl CoordinatorService for Handlers {
             chunks,
             removed,
             verifications,
+            has_vouched,
         };
         let response: Response<wire::ReportChunksResponse> =
             respond_or_reject(self.service.copies.report_changes(node_id, report, context).await)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics;
@@ -17,6 +17,8 @@ use super::{Links, Process, SharedLinks};
 const MAX_CHANGES: usize = 1_000;
 /// Time for which reports wait for the first registration.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for which a chunk with a voucher is not reported. By then, its commit has usually recorded it.
+const VOUCHER_TIME: Duration = Duration::from_secs(1);
 
 /// Confirms chunks, removals and verifications.
 pub struct Confirmations(mpsc::Sender<Waiting>);
@@ -25,6 +27,8 @@ type Waiting = (ChunkChange, oneshot::Sender<Result<(), Unconfirmed>>);
 
 enum ChunkChange {
     Stored(wire::HeldChunk),
+    /// With the number of the registration during which it was stored.
+    Vouched(wire::HeldChunk, u64),
     Removed(String),
     Verified(wire::Verification),
 }
@@ -55,6 +59,15 @@ impl Confirmations {
             let mut waiting = Vec::new();
             let mut limit = MAX_CHANGES;
             while !waiting.is_empty() || receiver.recv_many(&mut waiting, limit).await > 0 {
+                let deadline = Instant::now() + VOUCHER_TIME;
+                let mut checked = 0;
+                while waiting.len() < limit && are_vouched(&waiting[checked..]) {
+                    checked = waiting.len();
+                    let more = timeout_at(deadline, receiver.recv_many(&mut waiting, limit)).await;
+                    if more.unwrap_or_default() == 0 {
+                        break;
+                    }
+                }
                 let batch = waiting.drain(..limit.min(waiting.len())).collect();
                 let answered =
                     panics::isolate(answer(node_id(), &links.get(), process.as_deref(), batch)).await;
@@ -79,6 +92,16 @@ impl Confirmations {
         self.report(ChunkChange::Stored(chunk)).await
     }
 
+    /// Reports a chunk for which a client has a voucher, in case that never commits. Returns a future of the result once the
+    /// report has its place among the others.
+    pub async fn follow_voucher(
+        &self,
+        chunk: wire::HeldChunk,
+        registration: u64,
+    ) -> impl Future<Output = Result<(), Unconfirmed>> + use<> {
+        self.enqueue(ChunkChange::Vouched(chunk, registration)).await
+    }
+
     /// Waits until the coordinator has recorded that a chunk is gone.
     ///
     /// # Errors
@@ -96,11 +119,23 @@ impl Confirmations {
     }
 
     async fn report(&self, change: ChunkChange) -> Result<(), Unconfirmed> {
-        let (result, received) = oneshot::channel();
-        let stopping = || Unconfirmed::Unavailable("the node is stopping".to_owned());
-        self.0.send((change, result)).await.map_err(|_| stopping())?;
-        received.await.map_err(|_| stopping())?
+        self.enqueue(change).await.await
     }
+
+    async fn enqueue(&self, change: ChunkChange) -> impl Future<Output = Result<(), Unconfirmed>> + use<> {
+        let (result, received) = oneshot::channel();
+        // A failure drops the sender of the result.
+        drop(self.0.send((change, result)).await);
+        let stopping = |_| Unconfirmed::Unavailable("the node is stopping".to_owned());
+        async move { received.await.map_err(stopping)? }
+    }
+}
+
+/// Returns true if no client waits for any of these changes.
+fn are_vouched(changes: &[Waiting]) -> bool {
+    changes
+        .iter()
+        .all(|(change, _)| matches!(change, ChunkChange::Vouched(..)))
 }
 
 /// Reports a batch, or returns it if it has to be split.
@@ -112,6 +147,7 @@ async fn answer(
 ) -> Option<Vec<Waiting>> {
     let mut report = wire::ReportChunksRequest {
         node_id,
+        has_vouched: are_vouched(&batch),
         ..Default::default()
     };
     let mut latest = BTreeMap::new();
@@ -119,6 +155,12 @@ async fn answer(
         match change {
             ChunkChange::Stored(chunk) => {
                 latest.insert(&chunk.chunk_id, Some(chunk));
+            }
+            // Otherwise its disk may be gone. The inventory after a registration covers it.
+            ChunkChange::Vouched(chunk, registration) => {
+                if process.is_none_or(|process| process.registration() == *registration) {
+                    latest.insert(&chunk.chunk_id, Some(chunk));
+                }
             }
             ChunkChange::Removed(id) => {
                 latest.insert(id, None);

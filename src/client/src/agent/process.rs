@@ -3,6 +3,7 @@
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, RwLockReadGuard, watch};
 use tonic::{Request, Response};
+use zephyrfs_tls::Voucher;
 
 /// The newest state of the cluster that a node has seen. An older one shows a rollback.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +29,8 @@ struct ProcessState {
     /// Number of reports that were answered or given up.
     reports: u64,
     last_removal: u64,
+    /// Number of the registration that was begun last.
+    registration: u64,
     seen: SeenState,
 }
 
@@ -69,6 +72,7 @@ impl Process {
             reports,
             last_removal,
             seen,
+            ..
         } = *self.state.lock();
         for (name, value) in [
             ("incarnation", self.incarnation),
@@ -81,6 +85,34 @@ impl Process {
             request.metadata_mut().insert(name, value.into());
         }
         request
+    }
+
+    /// Returns the number of a new registration. Earlier vouchers end with it, because the disks may have changed.
+    pub fn begin_registration(&self) -> u64 {
+        let state = &mut *self.state.lock();
+        state.registration += 1;
+        state.registration
+    }
+
+    /// Returns the number of the latest registration.
+    pub fn registration(&self) -> u64 {
+        self.state.lock().registration
+    }
+
+    /// Returns a voucher for a chunk that was written during this registration; `None` if it needs a report instead.
+    pub fn vouch(&self, node: String, chunk: String, size: u64, registration: u64) -> Option<Voucher> {
+        let state = self.state.lock();
+        // The voucher could overtake a removal that is still being reported, and outdate it.
+        let is_in_order = state.last_removal <= state.reports;
+        (is_in_order && state.registration == registration).then(|| Voucher {
+            node,
+            chunk,
+            size,
+            incarnation: self.incarnation,
+            registration,
+            sequence: state.reports + 1,
+            last_removal: state.last_removal,
+        })
     }
 
     /// Records a successful registration. The coordinator has dealt with any newer state by then.

@@ -170,8 +170,8 @@ impl Budget {
         wanted.max(1).next_multiple_of(SPOOL_UNIT) as usize
     }
 
-    /// Reserves memory for a block of a spool, unless there is none left.
-    pub(super) fn block_in_memory(&self, size: usize) -> Option<OwnedSemaphorePermit> {
+    /// Reserves memory for content that waits for a caller, such as a block of a spool, unless there is none left.
+    pub fn block_in_memory(&self, size: usize) -> Option<OwnedSemaphorePermit> {
         reserve(&self.0.spool_memory, size)
     }
 

@@ -142,6 +142,19 @@ pub(super) fn of_reader(
     hash_chunks(content, format, |_| {}).map_err(|error| cannot_read(name, error))
 }
 
+/// Like [`of_reader`], for a stretch of a stream. Unless the format has a key, it adds the content to `stream` in the same pass,
+/// and the hash of the result is that of the stream so far.
+pub(super) fn of_segment(
+    name: &Path,
+    content: impl Read,
+    size: u64,
+    format: ChunkFormat<'_>,
+    stream: &mut Hasher,
+) -> Result<ChunkedFile, TransferError> {
+    let format = checked(name, size, format)?;
+    hash_chunks_into(content, format, stream, |_| {}).map_err(|error| cannot_read(name, error))
+}
+
 pub(super) fn cannot_read(path: &Path, error: io::Error) -> TransferError {
     TransferError::io(format!("read {}", path.display()), error)
 }
@@ -193,10 +206,19 @@ fn hash_chunks(
     format: ChunkFormat<'_>,
     progress: impl FnMut(u64),
 ) -> io::Result<ChunkedFile> {
+    hash_chunks_into(reader, format, &mut Hasher::new(), progress)
+}
+
+fn hash_chunks_into(
+    reader: impl Read,
+    format: ChunkFormat<'_>,
+    file_hasher: &mut Hasher,
+    progress: impl FnMut(u64),
+) -> io::Result<ChunkedFile> {
     let reader = Boundaries::new(reader, format);
     match format.key {
         Some(key) => split_encrypted(reader, key),
-        None => split(reader, progress),
+        None => split(reader, file_hasher, progress),
     }
 }
 
@@ -232,15 +254,19 @@ fn split_encrypted(mut reader: Boundaries<impl Read>, key: &EncryptionKey) -> io
     }
 }
 
-fn split(mut reader: Boundaries<impl Read>, mut progress: impl FnMut(u64)) -> io::Result<ChunkedFile> {
+fn split(
+    mut reader: Boundaries<impl Read>,
+    file_hasher: &mut Hasher,
+    mut progress: impl FnMut(u64),
+) -> io::Result<ChunkedFile> {
     let mut buffer = Vec::new();
-    let mut file_hasher = Hasher::new();
     let mut chunks = Vec::new();
     let mut occurrences = HashMap::new();
     let mut size = 0_u64;
     loop {
         let mut hasher = Hasher::new();
         let chunk_size = reader.next_size()?;
+        let is_first = file_hasher.count() == 0;
         let mut filled = 0;
         while filled < chunk_size {
             // Doubling keeps the parts aligned, which BLAKE3 needs for its full speed.
@@ -256,16 +282,16 @@ fn split(mut reader: Boundaries<impl Read>, mut progress: impl FnMut(u64)) -> io
                 Err(error) => return Err(error),
             };
             hasher.update(&buffer[..read]);
-            if !chunks.is_empty() {
+            if !is_first {
                 file_hasher.update(&buffer[..read]);
             }
             filled += read as u64;
             size += read as u64;
             progress(size);
         }
-        if chunks.is_empty() {
+        if is_first {
             // The first chunk is the start of the file, so it is hashed only once.
-            file_hasher = hasher.clone();
+            file_hasher.clone_from(&hasher);
         }
         if filled > 0 {
             let hash = hasher.finalize();

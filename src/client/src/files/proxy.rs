@@ -21,8 +21,8 @@ pub use super::get::{IdCheck, Layout, VerifiedBytes};
 pub use super::names::unescape;
 use super::node_list::NodeList;
 pub use super::put::{
-    Condition, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StoredStream, StreamSource, StreamWriter,
-    renewal_interval,
+    Condition, Ending, MAX_BODY_FILE, MAX_SMALL_FILE, Product, Schedule, Segment, StoredStream, StreamSource,
+    StreamWriter, renewal_interval,
 };
 pub use super::rules::{
     Clash, MoveRules, NameRules, Placement, PolicyChange, PolicyComparison, is_encrypted,

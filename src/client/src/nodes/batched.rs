@@ -9,7 +9,7 @@ use reqwest::header::CONTENT_LENGTH;
 use zephyrfs_proto::batch::{self, Item};
 
 use super::request::split_node;
-use super::{NodeClient, NodeError, RECEIPT};
+use super::{NodeClient, NodeError, RECEIPT, VOUCHER, Wanted};
 use crate::batches::{BatchKey, Lane};
 
 /// Longest time for a batch of reads. One chunk on a disk that hangs delays all of them.
@@ -22,7 +22,7 @@ impl NodeClient {
         address: &str,
         chunk: &str,
         content: Option<Bytes>,
-        wants_receipt: bool,
+        wanted: Wanted,
     ) -> Result<Batched, NodeError> {
         let (id, node) = split_node(chunk);
         let route = self.route(address, "batch", node)?;
@@ -38,7 +38,8 @@ impl NodeClient {
             chunk_id: id.to_owned(),
             authorization: authorization.unwrap_or_default(),
             content,
-            wants_receipt,
+            wants_receipt: wanted.receipt,
+            wants_voucher: wanted.voucher,
         };
         let http = route.certified.unwrap_or(&self.pools).lasting.clone();
         let mut within = self.timeout / 4;
@@ -47,7 +48,7 @@ impl NodeClient {
         }
         let reply = lane.send(item, http, within).await;
         Ok(Batched {
-            response: reply.and_then(|reply| response_of(reply, wants_receipt)),
+            response: reply.and_then(|reply| response_of(reply, wanted.receipt)),
             _lane: lane,
         })
     }
@@ -68,6 +69,9 @@ fn response_of(reply: batch::Reply, wants_receipt: bool) -> Option<Response> {
         .header(CONTENT_LENGTH, reply.body.len());
     if wants_receipt && !reply.body.is_empty() {
         response = response.header(RECEIPT, &*reply.body);
+    }
+    if !reply.voucher.is_empty() {
+        response = response.header(VOUCHER, reply.voucher);
     }
     response.body(reply.body).ok().map(Response::from)
 }

@@ -85,6 +85,8 @@ pub(crate) struct Probe {
 #[derive(Debug)]
 pub(crate) struct Stored {
     pub(crate) receipt: Option<String>,
+    /// With one, the coordinator does not know the copy yet.
+    pub(crate) voucher: Option<String>,
     /// `None` unless the node forwards the chunk now.
     pub(crate) forwarding: Option<OpenForwarding>,
 }
@@ -207,7 +209,14 @@ impl NodeClient {
         size: u64,
         content: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     ) -> Result<(), NodeError> {
-        let sending = self.put_body(address, chunk, size, Body::wrap_stream(content), false, &[]);
+        let sending = self.put_body(
+            address,
+            chunk,
+            size,
+            Body::wrap_stream(content),
+            super::Wanted::default(),
+            &[],
+        );
         sending.await.map(drop)
     }
 }

@@ -21,7 +21,7 @@ use reqwest::{Body, Method, Response, StatusCode};
 use tokio::time::{Instant, sleep, timeout};
 use zephyrfs_proto::batch;
 use zephyrfs_proto::coordinator::IssueTicketsResponse;
-use zephyrfs_tls::{ClientConfig, ClientFiles, Token};
+use zephyrfs_tls::{ClientConfig, ClientFiles, Token, Voucher};
 
 use crate::batches::Batches;
 use crate::error::ClientError;
@@ -45,6 +45,16 @@ pub const RECEIVED_BYTES: &str = "received-bytes";
 
 /// Header with which a client asks for proof that it has sent a chunk, and in which the node returns it.
 pub const RECEIPT: &str = "receipt";
+
+/// Header with which a client offers to carry the node's report to the coordinator, and in which the node returns a voucher.
+pub const VOUCHER: &str = "voucher";
+
+/// What a writer asks for besides storing a chunk.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Wanted {
+    pub(crate) receipt: bool,
+    pub(crate) voucher: bool,
+}
 
 /// Maximum length of a receipt. A node must not be able to make a commit too large.
 const MAX_RECEIPT: usize = 110;
@@ -331,9 +341,16 @@ impl NodeClient {
     /// # Errors
     /// [`NodeError`]; the node may have the chunk nevertheless.
     pub async fn put(&self, address: &str, chunk: &str, content: Bytes) -> Result<(), NodeError> {
-        self.put_body(address, chunk, content.len() as u64, content.into(), false, &[])
-            .await
-            .map(drop)
+        self.put_body(
+            address,
+            chunk,
+            content.len() as u64,
+            content.into(),
+            Wanted::default(),
+            &[],
+        )
+        .await
+        .map(drop)
     }
 
     /// Like [`Self::put`], for a body of `size` bytes that may be a stream. The node may forward it to the nodes with these ids.
@@ -343,20 +360,18 @@ impl NodeClient {
         chunk: &str,
         size: u64,
         body: Body,
-        wants_receipt: bool,
+        wanted: Wanted,
         forward_to: &[&str],
     ) -> Result<Stored, NodeError> {
         let stored = |response: Response| {
-            let receipt = response
-                .headers()
-                .get(RECEIPT)
-                .and_then(|text| text.to_str().ok());
-            let receipt = receipt
-                .filter(|text| text.len() <= MAX_RECEIPT)
-                .map(str::to_owned);
+            let text = |name, max_length| {
+                let text = response.headers().get(name)?.to_str().ok()?;
+                (text.len() <= max_length).then(|| text.to_owned())
+            };
             let forwards = response.headers().contains_key(FORWARD_TO);
             Stored {
-                receipt,
+                receipt: text(RECEIPT, MAX_RECEIPT),
+                voucher: text(VOUCHER, Voucher::MAX_LENGTH).filter(|_| wanted.voucher),
                 forwarding: forwards.then_some(OpenForwarding(response)),
             }
         };
@@ -367,14 +382,17 @@ impl NodeClient {
             && forward_to.is_empty()
         {
             let content = Some(Bytes::copy_from_slice(content));
-            batched = Some(Box::pin(self.send_with_others(address, chunk, content, wants_receipt)).await?);
+            batched = Some(Box::pin(self.send_with_others(address, chunk, content, wanted)).await?);
         }
         if let Some(response) = batched.as_mut().and_then(|batched| batched.response.take()) {
             return self.accept(address, response).await.map(stored);
         }
         let mut request = self.request(Method::PUT, address, chunk)?;
-        if wants_receipt {
+        if wanted.receipt {
             request.builder = request.builder.header(RECEIPT, "wanted");
+        }
+        if wanted.voucher {
+            request.builder = request.builder.header(VOUCHER, "wanted");
         }
         if !forward_to.is_empty() {
             request.builder = request.builder.header(FORWARD_TO, list_nodes(forward_to));
@@ -433,7 +451,7 @@ impl NodeClient {
         let watch = self.watch(address, 0);
         let mut batched = None;
         if size <= batch::MAX_CHUNK as u64 {
-            batched = Some(Box::pin(self.send_with_others(address, chunk, None, false)).await?);
+            batched = Some(Box::pin(self.send_with_others(address, chunk, None, Wanted::default())).await?);
         }
         let response = match batched.as_mut().and_then(|batched| batched.response.take()) {
             Some(response) => self.accept(address, response).await?,

@@ -47,7 +47,7 @@ pub use assign_replicas::{AssignReplicas, CopyPlan};
 pub use assign_verifications::{AssignVerifications, VerificationPlan};
 pub use author::Author;
 pub use change_token::{ChangeToken, TokenChange};
-pub use compose_file::{ComposeFile, Source, confirmed_copies};
+pub use compose_file::{ComposeFile, Source, VouchedCopy, confirmed_copies};
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf};
 pub use discard_files::DiscardFiles;

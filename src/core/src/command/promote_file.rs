@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Author, ComposeFile, Source};
+use super::{Author, ComposeFile, Source, VouchedCopy};
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::id::{ContentHash, FileId, RequestId};
@@ -25,6 +25,9 @@ pub struct PromoteFile {
     /// The caller.
     #[serde(default, rename = "author@11")]
     pub author: Author,
+    /// As [`ComposeFile::vouched`].
+    #[serde(default, rename = "vouched@16")]
+    pub vouched: Vec<VouchedCopy>,
 }
 
 impl PromoteFile {
@@ -47,6 +50,7 @@ impl PromoteFile {
             copies: self.copies,
             replaces: self.replaces.clone(),
             author: self.author.clone(),
+            vouched: self.vouched.clone(),
             ..ComposeFile::new(vec![source], self.source.public(), self.keep_for)
         }
     }
@@ -96,6 +100,7 @@ mod tests {
             return false;
         };
         let restore = PromoteFile {
+            vouched: Vec::new(),
             source,
             copies: 1,
             replaces: None,

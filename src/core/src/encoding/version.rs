@@ -29,6 +29,8 @@ impl Version {
     pub const ATTRIBUTES: Self = Self(16);
     /// First version in which replicas announce themselves, and nodes keep backups.
     pub const DIRECTORY: Self = Self(16);
+    /// First version in which a log entry can have several commands, and a commit the nodes' confirmations.
+    pub const SHARED_ENTRIES: Self = Self(16);
 
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(16);

@@ -199,6 +199,7 @@ golden!(commands, "command", Command {
         metadata: None,
     }),
     Command::PromoteFile(_) => Command::PromoteFile(PromoteFile {
+        vouched: Vec::new(),
         author: Author::Trusted,
         source: file_id().staged(Stage::Upload, "token"),
         copies: 2,
@@ -243,6 +244,13 @@ golden!(compositions_that_keep, "composition_16", ComposeFile {
     ComposeFile { .. } => ComposeFile {
         merges_metadata: true,
         keeps_attributes: true,
+        vouched: vec![zephyrfs_core::command::VouchedCopy {
+            node: node("node-1"),
+            chunk: "c".into(),
+            size: ByteSize::new(1),
+            registration: 2,
+            order: zephyrfs_core::command::ReportOrder { incarnation: "3".to_owned(), sequence: 5, last_removal: 4 },
+        }],
         ..ComposeFile::new(vec![Source::new("a".into())], "b".into(), Millis::new(3))
     },
 });

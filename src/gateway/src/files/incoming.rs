@@ -7,20 +7,25 @@ use axum::body::Body;
 use axum::http::HeaderMap;
 use bytes::Bytes;
 use data_encoding::{BASE64, HEXLOWER};
+use fast_md5::Md5;
 use futures::{StreamExt as _, TryStreamExt as _};
-use md5::{Digest as _, Md5};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout, timeout_at};
-use zephyrfs_client::proxy::{Budget, IdCheck, SPOOL_UNIT, Spool};
+use zephyrfs_client::proxy::{Budget, IdCheck, MAX_SMALL_FILE, SPOOL_UNIT, Spool};
 
 use super::digests::Hasher;
 
 use super::{Algorithm, Budgets, ByteStream, Checksum, Digests, text};
-use crate::failure::{Code, Result};
+use crate::failure::{Code, Failure, Result};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Time for which a small body is awaited before its sender's rights are known. Strangers must not hold a connection for long.
 const PEEK_TIME: Duration = Duration::from_secs(1);
+
+/// A piece of this size is hashed on another thread, while the transfer continues. For less, changing threads costs more.
+const HASHED_ASIDE: usize = 128 << 10;
 
 pub(crate) fn stream_of(body: Body) -> ByteStream {
     body.into_data_stream()
@@ -63,16 +68,48 @@ impl Expected {
 pub(crate) struct Incoming {
     content: ByteStream,
     pub(super) expected: Expected,
-    /// Bytes that have arrived and been hashed, but not taken.
+    /// Bytes that have arrived, but have not been taken.
     unread: Bytes,
     /// Bytes that have arrived.
     pub(super) size: u64,
     /// Set if the body has ended or failed before it was taken.
     end: Option<Result<Digests>>,
+    /// Covers a body that was read as a whole.
+    _memory: Option<OwnedSemaphorePermit>,
+    /// Empty while `hashing` has them.
+    hashers: Hashers,
+    hashing: Option<JoinHandle<Hashers>>,
+}
+
+/// Everything that is computed from the content.
+struct Hashers {
     id_check: Option<IdCheck>,
     md5: Md5,
     sha256: Option<Hasher>,
     checksum: Option<Hasher>,
+}
+
+impl Default for Hashers {
+    fn default() -> Self {
+        Self {
+            id_check: None,
+            md5: Md5::new(),
+            sha256: None,
+            checksum: None,
+        }
+    }
+}
+
+impl Hashers {
+    fn update(&mut self, bytes: &[u8]) {
+        self.md5.update(bytes);
+        for hasher in self.sha256.iter_mut().chain(&mut self.checksum) {
+            hasher.update(bytes);
+        }
+        if let Some(id_check) = &mut self.id_check {
+            id_check.update(bytes);
+        }
+    }
 }
 
 impl Incoming {
@@ -82,29 +119,34 @@ impl Incoming {
             unread: Bytes::new(),
             size: 0,
             end: None,
-            id_check: None,
-            md5: Md5::new(),
-            sha256: expected.sha256.as_ref().map(|_| Algorithm::Sha256.hasher()),
-            checksum: expected.algorithm.map(Algorithm::hasher),
+            _memory: None,
+            hashers: Hashers {
+                sha256: expected.sha256.as_ref().map(|_| Algorithm::Sha256.hasher()),
+                checksum: expected.algorithm.map(Algorithm::hasher),
+                ..Hashers::default()
+            },
+            hashing: None,
             expected,
         }
     }
 
     /// If the id of the new file is a hash, requires the content to have it.
-    pub(crate) fn matching_id(self, id: &str) -> Self {
-        Self {
-            id_check: IdCheck::of(id),
-            ..self
-        }
+    pub(crate) fn matching_id(mut self, id: &str) -> Self {
+        self.hashers.id_check = IdCheck::of(id);
+        self
     }
 
     /// Returns a small body that arrives at once and passes its checks. [`Self::take`] still yields it, or its failure.
-    pub(super) async fn peek_whole(&mut self) -> Option<(Bytes, Digests)> {
-        self.expected.size.filter(|size| *size <= SPOOL_UNIT)?;
+    pub(super) async fn peek_whole(&mut self, budget: &Budget) -> Option<(Bytes, Digests)> {
+        let size = self.expected.size.filter(|size| *size <= MAX_SMALL_FILE)?;
+        if size > SPOOL_UNIT {
+            self._memory = Some(budget.block_in_memory(size as usize)?);
+        }
         let deadline = Instant::now() + PEEK_TIME;
-        let mut arrived = self.unread.to_vec();
+        let mut arrived = Vec::with_capacity(size as usize);
+        arrived.extend_from_slice(&self.unread);
         while self.end.is_none()
-            && self.size <= SPOOL_UNIT
+            && self.size <= size
             && let Ok(received) = timeout_at(deadline, self.receive()).await
         {
             match received {
@@ -143,8 +185,13 @@ impl Incoming {
         }
     }
 
-    /// Waits for further bytes, and hashes them.
+    /// Waits for further bytes, and has them hashed. Cancelling it loses none.
     async fn receive(&mut self) -> Result<Option<Bytes>> {
+        if let Some(hashing) = &mut self.hashing {
+            let hashed = hashing.await;
+            self.hashing = None;
+            self.hashers = hashed.map_err(Failure::internal)?;
+        }
         let Ok(next) = timeout(IDLE_TIMEOUT, self.content.try_next()).await else {
             return Code::RequestTimeout.fail("the body has stalled; nothing was stored");
         };
@@ -152,12 +199,14 @@ impl Incoming {
             return Ok(None);
         };
         self.size += bytes.len() as u64;
-        self.md5.update(&bytes);
-        for hasher in self.sha256.iter_mut().chain(&mut self.checksum) {
-            hasher.update(&bytes);
-        }
-        if let Some(id_check) = &mut self.id_check {
-            id_check.update(&bytes);
+        if bytes.len() < HASHED_ASIDE {
+            self.hashers.update(&bytes);
+        } else {
+            let (mut hashers, bytes) = (std::mem::take(&mut self.hashers), bytes.clone());
+            self.hashing = Some(tokio::task::spawn_blocking(move || {
+                hashers.update(&bytes);
+                hashers
+            }));
         }
         Ok(Some(bytes))
     }
@@ -166,11 +215,13 @@ impl Incoming {
     fn verify(&mut self) -> Result<Digests> {
         let expected = &self.expected;
         let size = self.size;
-        if self
-            .id_check
-            .take()
-            .is_some_and(|id_check| id_check.finish().is_err())
-        {
+        let Hashers {
+            id_check,
+            md5,
+            sha256,
+            checksum,
+        } = std::mem::take(&mut self.hashers);
+        if id_check.is_some_and(|id_check| id_check.finish().is_err()) {
             return Code::BadDigest
                 .fail("an id of 64 hex digits must be the BLAKE3 or SHA-256 hash of the content");
         }
@@ -181,12 +232,12 @@ impl Incoming {
                 "the body has {size} bytes instead of {declared}; nothing was stored"
             ));
         }
-        if self.sha256.take().map(Hasher::finish) != expected.sha256 {
+        if sha256.map(Hasher::finish) != expected.sha256 {
             return Code::XAmzContentSHA256Mismatch
                 .fail("the body differs from the signed one; nothing was stored");
         }
-        let md5 = self.md5.finalize_reset().to_vec();
-        let value = self.checksum.take().map(|hasher| BASE64.encode(&hasher.finish()));
+        let md5 = md5.finalize().to_vec();
+        let value = checksum.map(|hasher| BASE64.encode(&hasher.finish()));
         let has_wrong_md5 = expected.md5.as_ref().is_some_and(|given| *given != md5);
         let has_wrong_checksum = expected
             .checksum

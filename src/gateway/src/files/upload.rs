@@ -103,7 +103,7 @@ impl CallerFiles {
         if target.id.ends_with('/') || conditions.needs_file() {
             return Ok(None);
         }
-        let Some((content, digests)) = incoming.peek_whole().await else {
+        let Some((content, digests)) = incoming.peek_whole(&self.gateway.budgets.content).await else {
             return Ok(None);
         };
         let mut ending = target.ending.clone();

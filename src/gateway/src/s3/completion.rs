@@ -9,8 +9,8 @@ use std::ops::Range;
 use axum::body::Body;
 use axum::response::Response;
 use data_encoding::{BASE64, HEXLOWER};
+use fast_md5::Md5;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use md5::{Digest as _, Md5};
 use serde::Deserialize;
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
 use zephyrfs_client::proxy::MAX_BODY_FILE;
@@ -138,9 +138,10 @@ impl Call {
         if !named.is_sorted_by(|one, next| one.number < next.number) {
             return Code::InvalidPartOrder.fail("the parts must have ascending numbers");
         }
-        let hashes = named.iter().fold(Md5::new(), |all, part| {
-            all.chain_update(HEXLOWER.decode(part.etag().as_bytes()).unwrap_or_default())
-        });
+        let mut hashes = Md5::new();
+        for part in &named {
+            hashes.update(&HEXLOWER.decode(part.etag().as_bytes()).unwrap_or_default());
+        }
         let etag = format!("{}-{}", HEXLOWER.encode(&hashes.finalize()), named.len());
         let digests = match self.complete(&upload, &named, etag.clone()).await {
             // An earlier attempt may have succeeded, and its response was lost.

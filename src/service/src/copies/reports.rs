@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use zephyrfs_core::command::{HeldChunk, RecordInventory, RecordVerifications};
 use zephyrfs_core::encoding::Version;
-use zephyrfs_core::engine::At;
+use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::CopyState;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response};
@@ -26,6 +26,8 @@ pub struct ChangeReport {
     pub removed: Vec<String>,
     /// Results of its tasks to verify copies.
     pub verifications: Vec<wire::Verification>,
+    /// It has given vouchers for the chunks, so commits have probably recorded them.
+    pub has_vouched: bool,
 }
 
 impl Copies {
@@ -66,6 +68,7 @@ impl Copies {
             chunks,
             removed,
             verifications,
+            has_vouched,
         }: ChangeReport,
         context: RequestContext,
     ) -> Result<At<RejectedCopies>, ServiceError> {
@@ -76,7 +79,7 @@ impl Copies {
         let settings = self.base.settings();
         let removed = validate::removed_chunks(&self.base.limits, removed)?;
         let results = validate::verifications(&self.base.limits, verifications, &self.base.rules_context())?;
-        let command = Command::RecordInventory(RecordInventory {
+        let report = RecordInventory {
             node: node.clone(),
             held: held.clone(),
             missing: Vec::new(),
@@ -89,8 +92,8 @@ impl Copies {
             order: self.base.order_of(context.process.as_deref())?,
             quarantine: settings.quarantine.into(),
             max_copies: settings.max_nodes_per_chunk,
-        });
-        let (mut index, recorded) = match self.base.propose(command, None, context.deadline).await {
+        };
+        let (mut index, recorded) = match self.record(report, has_vouched, &context).await {
             Ok(At {
                 index,
                 value:
@@ -147,5 +150,33 @@ impl Copies {
             index,
             value: RejectedCopies(rejected.cloned().collect()),
         })
+    }
+
+    /// Proposes a report, unless it only repeats what vouchers have said.
+    async fn record(
+        &self,
+        report: RecordInventory,
+        has_vouched: bool,
+        context: &RequestContext,
+    ) -> Result<At<Response>, ServiceError> {
+        if has_vouched && report.removed.is_empty() {
+            let view = self.base.view(
+                "the chunks",
+                report.reads(),
+                Freshness::default(),
+                context.deadline,
+            );
+            let At { index, value: view } = view.await?;
+            if report.news(&view, &self.base.rules_context()).is_empty() {
+                let value = Response::InventoryRecorded {
+                    found: 0,
+                    missing: 0,
+                    quarantined: 0,
+                };
+                return Ok(At { index, value });
+            }
+        }
+        let command = Command::RecordInventory(report);
+        self.base.propose(command, None, context.deadline).await
     }
 }

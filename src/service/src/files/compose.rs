@@ -35,9 +35,11 @@ impl Files {
             .map(|source| std::mem::take(&mut source.receipts))
             .collect();
         let is_dry_run = request.dry_run;
+        let vouchers = std::mem::take(&mut request.vouchers);
         let mut command = self.composition(request)?;
         let idempotency = self.base.idempotency(&context, || fingerprint_of(&command))?;
         self.access.authorize(&mut command, receipts, &context).await?;
+        command.vouched = self.vouched_copies(&vouchers, &context).await?;
         if command.sources.len() > 1 {
             self.bound(&mut command.sources, &context).await?;
         }
@@ -91,6 +93,7 @@ impl Files {
             merge_metadata,
             keep_attributes,
             dry_run: _,
+            vouchers: _,
         } = request;
         let limits = &self.base.limits;
         let file: FileId = id(&limits.for_files(), "file_id", file_id)?;

@@ -18,6 +18,7 @@ mod stages;
 mod turns;
 mod uploads;
 mod validate;
+mod vouchers;
 
 use std::sync::Arc;
 

@@ -159,7 +159,8 @@ impl Files {
         let source = self.staged_id(request.file_id, Stage::Deleted, request.version)?;
         let author = self.access.author_for(&[&source], |_| false, &context).await?;
         let _turn = self.turns.take(0, &context).await?;
-        self.promote((source, author), 1, request.replaces, context).await
+        self.promote((source, author), 1, request.replaces, &[], context)
+            .await
     }
 
     pub(super) async fn promote(
@@ -167,6 +168,7 @@ impl Files {
         (source, author): (FileId, Author),
         copies: u32,
         replaces: Option<String>,
+        vouchers: &[String],
         context: RequestContext,
     ) -> Result<At<FileOutcome>, ServiceError> {
         let replaces = replaces
@@ -187,6 +189,7 @@ impl Files {
             copies,
             replaces: replaces.map(Into::into),
             keep_for: self.lifetimes().deleted,
+            vouched: self.vouched_copies(vouchers, &context).await?,
         };
         self.check_commit(&command, context.deadline).await?;
         let result_of = |promoted: &At<Response>| match promoted.value {

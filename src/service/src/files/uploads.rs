@@ -40,6 +40,8 @@ pub struct UploadLimits {
     pub can_compose: bool,
     /// A composition can keep the attributes of its target.
     pub can_keep_attributes: bool,
+    /// A commit can bring the vouchers of nodes.
+    pub takes_vouchers: bool,
     /// The policy of the file requires encryption.
     pub requires_encryption: bool,
     /// Quota of the file.
@@ -98,6 +100,7 @@ impl Files {
             timeout: self.base.settings().upload_timeout,
             can_compose: self.base.has_version(Version::HISTORY),
             can_keep_attributes: self.base.has_version(Version::ATTRIBUTES),
+            takes_vouchers: self.base.has_version(Version::SHARED_ENTRIES),
         };
         Ok(At { index, value })
     }
@@ -235,7 +238,13 @@ impl Files {
             }
             let deadline = context.deadline;
             let promoted = self
-                .promote((source.clone(), author), copies, commit.replaces, context)
+                .promote(
+                    (source.clone(), author),
+                    copies,
+                    commit.replaces,
+                    &commit.vouchers,
+                    context,
+                )
                 .await;
             // No later commit can succeed.
             if let Err(ServiceError::Rejected {

@@ -49,6 +49,9 @@ pub(crate) use missing_copies::{Wait, brake_summary};
 /// Latency measurements per round.
 const LATENCY_SAMPLES: usize = 3;
 
+/// Interval of measurements while nothing is repaired. Each sends a message to every replica.
+const IDLE_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Timeout of a measurement. Anything slower counts as very slow, whatever the cause.
 const MAX_LATENCY: Duration = Duration::from_secs(1);
 
@@ -64,6 +67,7 @@ pub struct Repair {
     /// Start of the supervision without a long pause.
     supervised_since: Option<Timestamp>,
     pace: CongestionWindow,
+    latency_measured_at: Option<Instant>,
     chunk_work: Option<ChunkWork>,
     unreferenced: PassSchedule<ChunkId>,
     unknown: UnknownChunks,
@@ -114,7 +118,7 @@ impl Repairer {
                 ..Repair::default()
             };
         }
-        self.adjust_pace(&mut repair.pace).await?;
+        self.adjust_pace(repair).await?;
         self.supervise().await?;
         let supervised_since = self.base.cluster_state.get().map(|row| row.supervised_since);
         if repair.supervised_since != supervised_since {
@@ -207,8 +211,12 @@ impl Repairer {
     }
 
     /// Measures the latency of the coordinator and adjusts the amount of concurrent repair to it.
-    async fn adjust_pace(&self, pace: &mut CongestionWindow) -> Result<(), ServiceError> {
-        // Each measurement sends a message to every replica.
+    async fn adjust_pace(&self, repair: &mut Repair) -> Result<(), ServiceError> {
+        let pace = &mut repair.pace;
+        let is_recent = |at| clock::since(at) < IDLE_SAMPLE_INTERVAL;
+        if pace.is_idle() && repair.latency_measured_at.is_some_and(is_recent) {
+            return Ok(());
+        }
         let samples = if pace.is_idle() { 1 } else { LATENCY_SAMPLES };
         for _ in 0..samples {
             let began = clock::now();
@@ -219,6 +227,7 @@ impl Repairer {
                 Ok(Ok(_)) | Err(_) => pace.answered(clock::since(began)),
             }
         }
+        repair.latency_measured_at = Some(clock::now());
         let settles_in = self.base.settings().heartbeat_interval + self.base.settings().heartbeat_flush;
         pace.adjust(self.base.now(), settles_in.into());
         Ok(())

@@ -17,6 +17,7 @@ use super::chunks::{Opened, whole};
 use super::error::ApiError;
 use super::state::ApiState;
 use crate::chunk_id::ChunkId;
+use crate::node::Confirmation;
 
 /// Time for the body to arrive. Clients on slow lines send single chunks.
 const READ_TIME: Duration = Duration::from_secs(10);
@@ -46,7 +47,15 @@ struct Permitted {
     item: Item,
 }
 
-type Outcomes = Vec<(usize, Result<(StatusCode, Bytes), ApiError>)>;
+type Outcomes = Vec<(usize, Result<Reply, ApiError>)>;
+
+fn reply(status: StatusCode, body: impl Into<Bytes>) -> Reply {
+    Reply {
+        status: status.as_u16().into(),
+        body: body.into(),
+        voucher: String::new(),
+    }
+}
 
 pub(super) async fn post(
     State(state): State<ApiState>,
@@ -102,13 +111,9 @@ pub(super) async fn post(
         outcomes.extend(read(&state, reads).await?);
     }
     outcomes.sort_by_key(|(at, _)| *at);
-    let replies = outcomes.into_iter().map(|(_, outcome)| {
-        let (status, body) = outcome.unwrap_or_else(|error| (error.status, error.reason.into()));
-        Reply {
-            status: status.as_u16().into(),
-            body,
-        }
-    });
+    let replies = outcomes
+        .into_iter()
+        .map(|(_, outcome)| outcome.unwrap_or_else(|error| reply(error.status, error.reason)));
     Ok(Bytes::from_owner(Replies {
         encoded: batch::encode(&replies.collect::<Vec<_>>()),
         _room: room,
@@ -149,29 +154,25 @@ async fn permit(
 }
 
 async fn write(state: &ApiState, items: Vec<Permitted>) -> Result<Outcomes, ApiError> {
-    let chunks = items
-        .iter()
-        .map(|one| (one.id, one.item.content.clone().unwrap_or_default()));
+    let chunks = items.iter().map(|Permitted { id, item, .. }| {
+        let content = item.content.clone().unwrap_or_default();
+        (*id, content, Confirmation::of(item.wants_voucher))
+    });
     let stored = state.node.store_all(chunks.collect()).await?;
-    let outcomes = items.into_iter().zip(stored).map(
-        |(
-            Permitted {
-                at, headers, item, ..
-            },
-            stored,
-        )| async move {
-            let receipt = match stored {
-                Ok(()) if item.wants_receipt => state
-                    .gate
-                    .receipt(&headers, &item.chunk_id)
-                    .await
-                    .map_err(ApiError::from),
-                Ok(()) => Ok(String::new()),
-                Err(error) => Err(error.into()),
-            };
-            (at, receipt.map(|receipt| (StatusCode::CREATED, receipt.into())))
-        },
-    );
+    let outcomes = items.into_iter().zip(stored).map(|(one, stored)| async move {
+        let answer = async {
+            let voucher = stored?.unwrap_or_default();
+            let mut receipt = String::new();
+            if one.item.wants_receipt {
+                receipt = state.gate.receipt(&one.headers, &one.item.chunk_id).await?;
+            }
+            Ok(Reply {
+                voucher,
+                ..reply(StatusCode::CREATED, receipt)
+            })
+        };
+        (one.at, answer.await)
+    });
     Ok(join_all(outcomes).await)
 }
 
@@ -191,7 +192,7 @@ async fn read(state: &ApiState, items: Vec<Permitted>) -> Result<Outcomes, ApiEr
                 Ok(None) => Err(ApiError::not_found()),
                 Err(error) => Err(error.into()),
             };
-            (at, content.map(|content| (StatusCode::OK, content)))
+            (at, content.map(|content| reply(StatusCode::OK, content)))
         });
     Ok(outcomes.collect())
 }

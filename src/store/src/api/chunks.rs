@@ -18,7 +18,7 @@ use http_range_header::{EndPosition, StartPosition, parse_range_header};
 use tokio::time::timeout;
 use zephyrfs_client::agent::Storage as _;
 use zephyrfs_client::proofs::{CHALLENGE, Challenge, PROVEN_RANGE, ProvenRange, Tree, TreeBuilder};
-use zephyrfs_client::{RECEIPT, RECEIVED_BYTES};
+use zephyrfs_client::{RECEIPT, RECEIVED_BYTES, VOUCHER};
 use zephyrfs_runtime::direct::Block;
 
 use super::error::ApiError;
@@ -26,7 +26,7 @@ use super::forwarding::forward;
 use super::state::{ApiState, Lane, SMALL_PART};
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, PART, RangeReader};
-use crate::node::Node;
+use crate::node::{Confirmation, Node};
 
 /// Time without data after which an upload fails. A client that has lost its network never closes its connection.
 pub(super) const MAX_SILENCE: Duration = Duration::from_secs(120);
@@ -34,7 +34,7 @@ pub(super) const MAX_SILENCE: Duration = Duration::from_secs(120);
 /// Each part of an upload costs a change of threads and a wait for the disk.
 const WRITTEN_PART: usize = 1 << 20;
 
-/// Stores the body. The response comes when it is durable and the coordinator knows it.
+/// Stores the body. The response comes when it is durable, and the coordinator knows it or the client gets a voucher.
 pub(super) async fn put(
     State(state): State<ApiState>,
     Path(id): Path<String>,
@@ -46,14 +46,19 @@ pub(super) async fn put(
     let size = size.and_then(|size| size.to_str().ok()?.parse().ok());
     let (lane, upload) = (state.lane(size, WRITTEN_PART), state.begin_upload(id));
     let content = pin!(until_silent(body).inspect_ok(|part| upload.add(part.len())));
-    state.node.store(id, size, lane.part, content).await?;
+    let confirmation = Confirmation::of(headers.contains_key(VOUCHER));
+    let voucher = state
+        .node
+        .store(id, size, lane.part, content, confirmation)
+        .await?;
+    let voucher = voucher.map(|voucher| [(VOUCHER, voucher)]);
     let receipt = if headers.contains_key(RECEIPT) {
         Some([(RECEIPT, state.gate.receipt(&headers, &id.to_string()).await?)])
     } else {
         None
     };
     let response = forward(&state, id, &headers).unwrap_or_else(|| "chunk stored\n".into_response());
-    Ok((StatusCode::CREATED, receipt, response).into_response())
+    Ok((StatusCode::CREATED, receipt, voucher, response).into_response())
 }
 
 fn until_silent(body: Body) -> impl Stream<Item = io::Result<Bytes>> {

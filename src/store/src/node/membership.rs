@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
@@ -17,6 +17,7 @@ use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA, SEEN_IP
 use zephyrfs_proto::task::Task;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::panics::{blocking, supervise};
+use zephyrfs_tls::{VOUCHER_KEY_CAPABILITY, Voucher};
 
 use super::system::{cpu_usage, memory_usage};
 use super::tasks::Tasks;
@@ -106,7 +107,6 @@ struct Member {
     node: Arc<Node>,
     registration: Registration,
     tasks: Tasks,
-    offers: AtomicU64,
     started: Instant,
 }
 
@@ -117,7 +117,6 @@ pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Re
         registration,
         tasks: Tasks::new(Arc::clone(&node)),
         started: Instant::now(),
-        offers: AtomicU64::new(1),
     };
     let Offer { capacity, mounts, .. } = until_accepted(|| async {
         match member.former_offer().await {
@@ -237,6 +236,9 @@ impl Member {
                 .disk_fault
                 .map(|fault| (capability::DISK_FAULT.to_owned(), fault.as_str().to_owned())),
         );
+        if let Some(key) = &node.voucher_key {
+            capabilities.insert(VOUCHER_KEY_CAPABILITY.to_owned(), Voucher::capability_of(key));
+        }
         if let Some(value) = offer.allowance.capability() {
             capabilities.insert(capability::TRAFFIC.to_owned(), value.to_owned());
         }
@@ -304,7 +306,7 @@ impl agent::Node for Member {
         offer.capacity = self.usage().await.map_or(offer.capacity, |usage| usage.capacity);
         offer.mounts = self.node.disks.mounts();
         offer.profile = self.registration.profile.borrow().clone();
-        offer.number = self.offers.fetch_add(1, Ordering::Relaxed);
+        offer.number = self.node.process.begin_registration();
         offer.disk_fault = self.node.disks.fault();
         offer.allowance = self.node.traffic.allowance();
         self.node.is_listing.store(true, Ordering::Relaxed);

@@ -8,6 +8,7 @@ mod system;
 mod tasks;
 mod upkeep;
 mod verification;
+mod vouchers;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::Source;
 use zephyrfs_runtime::direct::Block;
 use zephyrfs_runtime::panics::{self, Panicked};
+use zephyrfs_tls::TicketKey;
 
 use crate::Limits;
 use crate::chunk_id::ChunkId;
@@ -39,6 +41,7 @@ pub(crate) use accounting::{account, close_account};
 pub(crate) use challenges::MAX_DOWNLOADED;
 pub(crate) use membership::{News, Profile, Registration, announce_stop, take_part};
 pub(crate) use upkeep::keep_up;
+pub(crate) use vouchers::Confirmation;
 
 /// Interval between heartbeats if the coordinator names none.
 const DEFAULT_HEARTBEAT: Duration = Duration::from_secs(10);
@@ -55,6 +58,8 @@ pub(crate) struct Node {
     links: SharedLinks,
     confirmations: Confirmations,
     process: Arc<Process>,
+    /// Signs vouchers. Without one, the node reports each chunk at once.
+    voucher_key: Option<TicketKey>,
     locks: ChunkLocks,
     metrics: Metrics,
     traffic: Arc<Traffic>,
@@ -66,7 +71,7 @@ pub(crate) struct Node {
     wrong_sizes: parking_lot::Mutex<BTreeSet<ChunkId>>,
     /// Changes when a damaged chunk is found.
     damage: watch::Sender<()>,
-    needs_inventory: Notify,
+    needs_inventory: Arc<Notify>,
     /// The last registration named a fault of a disk.
     has_registered_fault: AtomicBool,
     /// The first inventory after a registration is not complete yet.
@@ -132,6 +137,7 @@ impl Node {
             Confirmations::of_process(node_id, links.clone(), Some(Arc::clone(&process)));
         let node = Self {
             process,
+            voucher_key: vouchers::new_key(&disks.random),
             confirmations,
             locks: ChunkLocks::default(),
             traffic: Traffic::new(limits),
@@ -140,7 +146,7 @@ impl Node {
             suspects: watch::Sender::default(),
             wrong_sizes: parking_lot::Mutex::default(),
             damage: watch::Sender::default(),
-            needs_inventory: Notify::new(),
+            needs_inventory: Arc::default(),
             has_registered_fault: AtomicBool::new(false),
             is_listing: AtomicBool::new(false),
             heartbeat: watch::Sender::new(DEFAULT_HEARTBEAT),
@@ -199,15 +205,16 @@ impl Node {
         &self.metrics
     }
 
-    /// Stores a chunk. Once this succeeds, the content is durable and the coordinator knows it. It is written whenever
-    /// `part_size` bytes have arrived.
+    /// Stores a chunk, and writes whenever `part_size` bytes have arrived. Once this succeeds, the content is durable. The
+    /// coordinator knows it too, unless the result is a voucher.
     pub(crate) async fn store<E: ToString>(
         &self,
         id: ChunkId,
         size: Option<u64>,
         part_size: usize,
         mut content: impl Stream<Item = Result<Bytes, E>> + Unpin,
-    ) -> Result<(), ChunkError> {
+        confirmation: Confirmation,
+    ) -> Result<Option<String>, ChunkError> {
         let mut chunk = Partial(None);
         let mut block = Block::new(part_size);
         while let Some(part) = content.next().await {
@@ -223,21 +230,23 @@ impl Node {
                 rest = block.fill(rest);
             }
         }
-        self.complete(id, size, chunk, Bytes::from_owner(block)).await
+        self.complete(id, size, chunk, Bytes::from_owner(block), confirmation)
+            .await
     }
 
     /// Stores small chunks like [`Self::store`], with one change of threads to create all their files.
     pub(crate) async fn store_all(
         &self,
-        chunks: Vec<(ChunkId, Bytes)>,
-    ) -> Result<Vec<Result<(), ChunkError>>, ChunkError> {
+        chunks: Vec<(ChunkId, Bytes, Confirmation)>,
+    ) -> Result<Vec<Result<Option<String>, ChunkError>>, ChunkError> {
         let begun = self.on_disks(|disks| {
-            let begin =
-                |(id, content): (_, Bytes)| (disks.begin(id, Some(content.len() as u64)), id, content);
+            let begin = |one: (_, Bytes, _)| (disks.begin(one.0, Some(one.1.len() as u64)), one);
             chunks.into_iter().map(begin).collect::<Vec<_>>()
         });
-        let completing = begun.await?.into_iter().map(|(chunk, id, content)| async move {
-            self.complete(id, None, Partial(Some(chunk?)), content).await
+        let begun = begun.await?.into_iter();
+        let completing = begun.map(|(chunk, (id, content, confirmation))| async move {
+            self.complete(id, None, Partial(Some(chunk?)), content, confirmation)
+                .await
         });
         Ok(join_all(completing).await)
     }
@@ -248,7 +257,9 @@ impl Node {
         size: Option<u64>,
         mut chunk: Partial,
         rest: Bytes,
-    ) -> Result<(), ChunkError> {
+        confirmation: Confirmation,
+    ) -> Result<Option<String>, ChunkError> {
+        let registration = self.process.registration();
         // A task to delete the chunk must not come between.
         let _lock = self.locks.lock(id).await;
         let chunk = match chunk.0.take() {
@@ -262,7 +273,12 @@ impl Node {
         });
         let size = self.disks.unless_hung(Box::pin(finishing)).await???;
         self.metrics.received(size);
-        self.report(id, size).await
+        if confirmation == Confirmation::Voucher
+            && let Some(voucher) = self.vouch(id, size, registration).await
+        {
+            return Ok(Some(voucher));
+        }
+        self.report(id, size).await.map(|()| None)
     }
 
     /// Opens a chunk, and passes it to `begin` on the same thread; `None` if the node does not have it. The coordinator learns if

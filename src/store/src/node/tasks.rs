@@ -138,8 +138,18 @@ impl Tasks {
                 }
                 Ok::<_, BoxError>(part.map(|part| (part, download)))
             });
-            match self.node.store(id, Some(size), PART, Box::pin(content)).await {
-                Ok(()) => return Ok(()),
+            match self
+                .node
+                .store(
+                    id,
+                    Some(size),
+                    PART,
+                    Box::pin(content),
+                    super::Confirmation::Report,
+                )
+                .await
+            {
+                Ok(_) => return Ok(()),
                 Err(
                     error @ (ChunkError::Incomplete(_) | ChunkError::Disk(DiskError::WrongContent { .. })),
                 ) => {

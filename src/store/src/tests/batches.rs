@@ -96,12 +96,12 @@ async fn syncs_for(machine: &Machine, count: u8) -> usize {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_many_chunks_wait_to_share_their_syncs() {
+async fn waiting_chunks_share_their_syncs_and_none_waits_for_company() {
     let began = Instant::now();
-    assert_eq!(syncs_for(&Machine::new(1), 16).await, 2 * 16);
+    for count in [1, 2, 100] {
+        assert_eq!(syncs_for(&Machine::new(1), count).await, 2, "{count} chunks");
+    }
     assert!(began.elapsed().is_zero());
-    assert_eq!(syncs_for(&Machine::new(1), 20).await, 2 * 20);
-    assert_eq!(syncs_for(&Machine::new(1), 100).await, 2 * 16 + 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,7 +15,8 @@ use zephyrfs_core::command::{
 use zephyrfs_core::envelope::Idempotency;
 use zephyrfs_core::id::{FileId, NodeId, Stage};
 use zephyrfs_core::row::capability::{
-    AWAY_FOR, CHUNKS_HTTP, DISK_FAULT, INCARNATION, TRAFFIC, TRAFFIC_RESERVE, UPLOAD_RATE, VERIFIES,
+    AWAY_FOR, CHUNKS_HTTP, DISK_FAULT, INCARNATION, REGISTRATION, TRAFFIC, TRAFFIC_RESERVE, UPLOAD_RATE,
+    VERIFIES,
 };
 use zephyrfs_core::row::{
     AfterDrain, Attributes, DataSettings, DiskFault, FileKind, Fingerprint, Metadata, NodeStats, TaskReason,
@@ -295,7 +296,14 @@ fn late() -> impl Strategy<Value = bool> {
 
 pub(super) fn register_node() -> impl Strategy<Value = Action> {
     let capabilities = btree_map(select(vec!["zone", "rack"]), select(vec!["1", "2"]), 0..=2);
-    let current = |incarnation| vec![(CHUNKS_HTTP, "1"), (VERIFIES, "1"), (INCARNATION, incarnation)];
+    let current = |incarnation| {
+        vec![
+            (CHUNKS_HTTP, "1"),
+            (VERIFIES, "1"),
+            (INCARNATION, incarnation),
+            (REGISTRATION, "1"),
+        ]
+    };
     let kind = prop_oneof![
         5 => Just(Vec::new()),
         1 => Just(vec![(CHUNKS_HTTP, "1")]),

@@ -8,8 +8,9 @@ use proptest::prop_oneof;
 use zephyrfs_core::command::{
     AbandonTasks, ApplyPolicies, AssignVerifications, Command, ComposeFile, DeleteCopies, DiscardFiles,
     ExpireNodes, ForgetExpired, ForgetReplicas, HeldChunk, Lifetimes, LocationChange, PAGE, PromoteFile,
-    RecordInventory, RecordVerifications, ReleaseChunks, RenewTasks, RevokeDeletions, Source, StartDeletions,
-    TaskRef, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, Verification, VerificationPlan,
+    RecordInventory, RecordVerifications, ReleaseChunks, RenewTasks, ReportOrder, RevokeDeletions, Source,
+    StartDeletions, TaskRef, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, Verification,
+    VerificationPlan, VouchedCopy,
 };
 use zephyrfs_core::envelope::{Envelope, Idempotency, Proposal};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId, TaskId};
@@ -151,6 +152,7 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
         }),
         Action::ConfirmAll { node, size } => confirm_all(node, size, model),
         Action::PromoteFile { pick, keep_for } => Command::PromoteFile(PromoteFile {
+            vouched: Vec::new(),
             author: zephyrfs_core::command::Author::Trusted,
             source: staged_files(model)
                 .take(pick + 1)
@@ -229,8 +231,25 @@ fn compose(picks: &[usize], command: ComposeFile, model: &Model) -> Command {
     Command::ComposeFile(ComposeFile {
         sources: files.cloned().map(Source::new).collect(),
         copies: 1,
+        vouched: vouchers(model),
         ..command
     })
+}
+
+/// Returns a voucher for each copy, in any state, as the first process of its node would give it.
+fn vouchers(model: &Model) -> Vec<VouchedCopy> {
+    let voucher = |(chunk, node): (ChunkId, NodeId)| VouchedCopy {
+        size: model.chunks()[&chunk].size,
+        node,
+        chunk,
+        registration: 1,
+        order: ReportOrder {
+            incarnation: "1".to_owned(),
+            sequence: 2,
+            last_removal: 1,
+        },
+    };
+    replicas(model).take(PAGE).map(voucher).collect()
 }
 
 fn staged_files(model: &Model) -> impl Iterator<Item = FileId> {

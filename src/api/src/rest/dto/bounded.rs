@@ -135,14 +135,15 @@ components! {
 /// Adds limits to the requests that are generated from gRPC messages, in which every field is optional and unlimited.
 fn bound_shared_requests(components: &mut Components, limits: &Limits) {
     let files = |name| RefOr::T(array(reference(name), 1, limits.max_files_per_request));
-    let nodes = array(reference("Id"), 0, limits.max_node_ids_per_request);
+    let nodes = || RefOr::T(array(reference("Id"), 0, limits.max_node_ids_per_request));
     let nullable = |name| {
         let null = ObjectBuilder::new().schema_type(Type::Null);
         RefOr::T(OneOfBuilder::new().item(null).item(reference(name)).into())
     };
     for (message, field, mut schema, is_required) in [
         ("BeginUploadsRequest", "uploads", files("NewUpload"), true),
-        ("BeginUploadsRequest", "avoid_nodes", RefOr::T(nodes), false),
+        ("BeginUploadsRequest", "avoid_nodes", nodes(), false),
+        ("BeginCheckedUploadRequest", "avoid_nodes", nodes(), false),
         (
             "IssueTicketsRequest",
             "operation",

@@ -34,6 +34,8 @@ pub(super) struct HashedFile {
     pub(super) name: String,
     pub(super) size: u64,
     pub(super) hash: String,
+    /// Of the content. With encryption, it is not computed.
+    pub(super) plain_hash: blake3::Hash,
     pub(super) attributes: Option<FileAttributes>,
     pub(super) chunks: Arc<[Chunk]>,
     /// The offset at which the content of each chunk ends.
@@ -64,10 +66,12 @@ impl HashedFile {
     }
 
     /// Hashes a segment of a stream. It blocks. The result cannot be sent until it is [given its content](Self::with_source).
+    /// See [`chunking::of_segment`] for `stream`.
     pub(super) fn of_segment(
         id: &str,
         content: &Spool,
         format: ChunkFormat<'_>,
+        stream: &mut blake3::Hasher,
     ) -> Result<Self, TransferError> {
         let file = LocalFile {
             path: id.into(),
@@ -75,7 +79,7 @@ impl HashedFile {
             id: Some(id.to_owned()),
             size: content.size(),
         };
-        let content = chunking::of_reader(&file.path, content.reader(), file.size, format)?;
+        let content = chunking::of_segment(&file.path, content.reader(), file.size, format, stream)?;
         Ok(Self::new(file, content, None, format.key))
     }
 
@@ -109,6 +113,7 @@ impl HashedFile {
             name,
             size: content.size,
             hash,
+            plain_hash: content.hash,
             attributes,
             chunks: content.chunks.into(),
         }

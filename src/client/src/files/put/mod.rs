@@ -37,6 +37,7 @@ use local_files::{LocalFile, LocalFolder};
 use mirror::Comparison;
 pub use renewal::renewal_interval;
 pub use rotation::RotateOptions;
+pub use small::MAX_SMALL_FILE;
 pub use stream::{Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamWriter};
 use writer::Writer;
 pub(super) use writer::{limits, require_compositions};

@@ -181,9 +181,11 @@ impl<'w> Parts<'w> {
         mut request: ComposeFileRequest,
         is_last: bool,
     ) -> Result<Outcome, DetailedError> {
+        upload.ask_for_vouchers();
         self.send(upload).await?;
         let mut recommits = 0;
         loop {
+            request.vouchers = upload.vouchers();
             request.sources.push(FileSource {
                 receipts: upload.receipts(),
                 ..source(self.file_id, upload.plan.upload_id.clone())
@@ -306,7 +308,8 @@ async fn read_back(writer: &Writer, file_id: &str, weak: WeakChunk) -> Result<Ha
 
     let file_id = file_id.to_owned();
     blocking(move || {
-        let segment = HashedFile::of_segment(&file_id, &content, ChunkFormat::fixed(size, key.as_ref()))?;
+        let format = ChunkFormat::fixed(size, key.as_ref());
+        let segment = HashedFile::of_segment(&file_id, &content, format, &mut blake3::Hasher::new())?;
         Ok(segment.with_source(Source::Spool(content.into())))
     })
     .await?

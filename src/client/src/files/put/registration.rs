@@ -29,6 +29,7 @@ pub(super) const LIMITS: UploadLimits = UploadLimits {
     max_files: i64::MAX,
     can_compose: false,
     can_keep_attributes: false,
+    takes_vouchers: false,
     requires_encryption: false,
     quota: None,
     max_file_id_length: i64::MAX,

@@ -222,8 +222,12 @@ impl Rotation<'_> {
         let id = file.file_id.clone();
         let key = self.key.clone();
         let hash = move || {
-            let segment =
-                HashedFile::of_segment(&id, &spool, ChunkFormat::fixed(cut.chunk_size, Some(&key)))?;
+            let segment = HashedFile::of_segment(
+                &id,
+                &spool,
+                ChunkFormat::fixed(cut.chunk_size, Some(&key)),
+                &mut blake3::Hasher::new(),
+            )?;
             Ok::<_, TransferError>(segment.with_source(Source::Spool(Arc::new(spool))))
         };
         let mut segment = blocking(hash).await??;

@@ -24,6 +24,7 @@ use crate::files::speeds::uplink::LARGE_CHUNK;
 use crate::files::suspects::{NodeFailure, Suspects};
 use crate::files::tickets::{ChunkOfFile, Tickets};
 use crate::files::window::{CHUNKS_PER_FILE, IN_MEMORY, Share};
+use crate::nodes::Wanted;
 use crate::nodes::forwarding::OpenForwarding;
 use crate::{NodeClient, NodeError, StatusCode, TransferError};
 use forwarding::Route;
@@ -122,6 +123,8 @@ pub(super) struct Round<'r> {
     pub(super) file: &'r HashedFile,
     pub(super) plan: &'r Plan,
     pub(super) receipts: &'r Receipts,
+    /// `None` if the nodes must report their copies before they answer.
+    pub(super) vouchers: Option<&'r Mutex<Vec<String>>>,
     /// Copies that the plan lists as stored need no check.
     pub(super) trusts_copies: bool,
     pub(super) failed_nodes: &'r FailedNodes,
@@ -564,8 +567,12 @@ impl<'r> Round<'r> {
         };
         let client = chunk.tickets.client(node);
         let name = chunk.name_on(node);
-        let needs_receipt = chunk.targets.needs_receipt;
-        let sending = client.put_body(address, &name, chunk.size, body, needs_receipt, forward_to);
+        let wanted = Wanted {
+            receipt: chunk.targets.needs_receipt,
+            // A node gets the tickets for forwarding as a recorded holder.
+            voucher: self.vouchers.is_some() && forward_to.is_empty(),
+        };
+        let sending = client.put_body(address, &name, chunk.size, body, wanted, forward_to);
         let stored = match sending.await {
             Ok(stored) => stored,
             Err(error) => return Ok(Err(error)),
@@ -573,6 +580,9 @@ impl<'r> Round<'r> {
         self.writer.sent.fetch_add(chunk.size, Ordering::Relaxed);
         if let Some(receipt) = stored.receipt {
             self.receipts.0.lock().insert(chunk.position, receipt);
+        }
+        if let Some(vouchers) = self.vouchers {
+            vouchers.lock().extend(stored.voucher);
         }
         Ok(Ok(stored.forwarding))
     }

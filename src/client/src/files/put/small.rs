@@ -24,8 +24,8 @@ use crate::files::budget::Budget;
 use crate::files::chunking::ChunkFormat;
 use crate::{ApiError, Files, Outcome, Report, TransferError};
 
-/// A larger file is checked before it is read, and its transfer takes longer than the lookups.
-const MAX_SIZE: u64 = 1 << 20;
+/// Largest file that is stored with two requests. A larger one is checked before it is read, and its transfer takes longer than the lookups.
+pub const MAX_SMALL_FILE: u64 = 1 << 20;
 
 impl Files {
     /// Stores a single small file. Returns `None`, and has changed nothing, if it needs the usual steps.
@@ -48,7 +48,8 @@ impl Files {
             return Ok(None);
         };
         writer.transfer.start(file.size);
-        let upload = Upload::begun(&writer, file, plan, None);
+        let mut upload = Upload::begun(&writer, file, plan, None);
+        upload.ask_for_vouchers();
         Ok(Some(pipeline::complete(&writer, upload).await))
     }
 
@@ -62,7 +63,6 @@ impl Files {
         budget: &Budget,
     ) -> Result<Option<Outcome>, DetailedError> {
         let mut writer = Writer::before_limits(self, &StoreOptions::default())?;
-        let content_hash = blake3::hash(&content);
         let size = content.len() as u64;
         let file = LocalFile {
             path: id.into(),
@@ -78,6 +78,7 @@ impl Files {
         // Encryption makes a copy.
         let copies = if writer.key().is_some() { 2 } else { 1 };
         let _memory = budget.transit(size * copies).await?;
+        let content_hash = file.plain_hash;
         let upload = Upload::begun(&writer, file, plan, Some(nonce));
         let mut parts = Parts::new(&writer, id);
         parts.finish_with(upload, content_hash, ending).await.map(Some)
@@ -90,7 +91,7 @@ fn only_small_file(local: &LocalFiles) -> Option<&LocalFile> {
     };
     let is_alone = local.folders.is_empty() && local.failures.is_empty() && local.skipped.is_empty();
     let has_name_of_file = file.id.as_ref().is_none_or(|id| !id.ends_with('/'));
-    (is_alone && has_name_of_file && file.kind() == Kind::File && file.size <= MAX_SIZE).then_some(file)
+    (is_alone && has_name_of_file && file.kind() == Kind::File && file.size <= MAX_SMALL_FILE).then_some(file)
 }
 
 /// Returns true if the content is one chunk whatever the limits are, and is really stored.
@@ -111,7 +112,7 @@ async fn begin(
     let Ok(Ok(file)) = blocking(read).await else {
         return Ok(None);
     };
-    if file.size > MAX_SIZE {
+    if file.size > MAX_SMALL_FILE {
         return Ok(None);
     }
     let mut avoid_nodes = writer.suspected_nodes();

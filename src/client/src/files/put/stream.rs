@@ -305,15 +305,17 @@ impl StreamWriter {
             None => None,
         };
         blocking(move || {
-            content.for_each_block(|block| {
-                stream_hasher.update(block);
-            })?;
+            if key.is_some() {
+                content.for_each_block(|block| {
+                    stream_hasher.update(block);
+                })?;
+            }
             let format = ChunkFormat {
                 chunk_size,
                 is_content_defined,
                 key: key.as_ref(),
             };
-            let mut file = HashedFile::of_segment(&id, &content, format)?;
+            let mut file = HashedFile::of_segment(&id, &content, format, &mut stream_hasher)?;
             file.attributes = attributes;
             Ok(HashedSegment {
                 file,

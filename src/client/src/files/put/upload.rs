@@ -6,8 +6,10 @@ use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
 use std::future::pending;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use zephyrfs_proto::coordinator::{NewUpload, UploadCommit};
+use zephyrfs_tls::Voucher;
 
 use super::content::HashedFile;
 use super::registration;
@@ -25,6 +27,9 @@ pub(super) const MAX_RECOMMITS: usize = 4;
 /// Times in a row that an upload begins again because it gets no tickets.
 const MAX_RESTARTS: usize = 5;
 
+/// Most chunks of an upload with vouchers. A longer one would not be committed before the nodes report anyway.
+const MAX_VOUCHED_CHUNKS: usize = 4;
+
 /// A file on its way to the nodes.
 pub(super) struct Upload<'w> {
     pub(super) writer: &'w Writer,
@@ -36,6 +41,8 @@ pub(super) struct Upload<'w> {
     /// Sets this upload apart from equal ones.
     nonce: Option<String>,
     receipts: Receipts,
+    /// `None` unless the nodes are asked for vouchers.
+    vouchers: Option<Mutex<Vec<String>>>,
     /// A registration has its outcome once the file is sent, and needs no commit.
     registered: Option<Outcome>,
 }
@@ -49,6 +56,7 @@ impl<'w> Upload<'w> {
             trusts_copies: false,
             nonce: None,
             receipts: Receipts::default(),
+            vouchers: None,
             registered: None,
         }
     }
@@ -72,6 +80,22 @@ impl<'w> Upload<'w> {
     /// Returns the nodes' receipts for the chunks, in their order.
     pub(super) fn receipts(&self) -> Vec<String> {
         self.receipts.in_order()
+    }
+
+    /// Lets the commit carry the nodes' reports. That saves work if the commit follows the transfer at once.
+    pub(super) fn ask_for_vouchers(&mut self) {
+        let is_worthwhile = self.writer.limits.takes_vouchers && self.file.chunks.len() <= MAX_VOUCHED_CHUNKS;
+        self.vouchers = is_worthwhile.then(Mutex::default);
+    }
+
+    /// Returns the vouchers for the commit.
+    pub(super) fn vouchers(&self) -> Vec<String> {
+        let mut vouchers = self
+            .vouchers
+            .as_ref()
+            .map_or_else(Vec::new, |all| all.lock().clone());
+        vouchers.truncate(Voucher::MAX_PER_COMMIT);
+        vouchers
     }
 
     fn description(&self) -> NewUpload {
@@ -225,6 +249,7 @@ impl<'w> Upload<'w> {
             file: &self.file,
             plan: &self.plan,
             receipts: &self.receipts,
+            vouchers: self.vouchers.as_ref(),
             trusts_copies: self.trusts_copies,
             failed_nodes,
             is_last_resort,
@@ -248,9 +273,14 @@ impl<'w> Upload<'w> {
 
     /// Sends the copies that the coordinator has missed at a commit, and avoids the nodes that have not reported theirs.
     pub(super) async fn send_again(&mut self) -> Result<(), DetailedError> {
+        // A voucher can be outdated through no fault of its node. This time, the nodes report themselves.
+        let had_vouchers = self
+            .vouchers
+            .take()
+            .is_some_and(|all| !all.into_inner().is_empty());
         self.plan = self.new_plan(&[]).await?;
         for chunk in &self.plan.chunks {
-            if chunk.stored.len() >= self.plan.copies {
+            if had_vouchers || chunk.stored.len() >= self.plan.copies {
                 continue;
             }
             for node in &chunk.assigned {
@@ -274,6 +304,7 @@ impl<'w> Upload<'w> {
             file_id: upload.file.id.clone(),
             upload_id: upload.plan.upload_id.clone(),
             receipts: upload.receipts(),
+            vouchers: upload.vouchers(),
             copies: writer.requested_copies(),
             replaces: None,
         };

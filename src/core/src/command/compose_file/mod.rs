@@ -4,6 +4,7 @@ mod attributes;
 mod checks;
 #[cfg(test)]
 mod tests;
+mod vouchers;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,7 @@ use crate::row::{Fate, FileChunk, FileKind, FileRow, Metadata, Provenance};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 pub use checks::confirmed_copies;
+pub use vouchers::VouchedCopy;
 
 /// Joins the content of files in any stage. A file that the result replaces becomes a deleted version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +49,9 @@ pub struct ComposeFile {
     /// A target with equal content keeps its mode and time, even if the source has others.
     #[serde(default, rename = "keeps_attributes@16")]
     pub keeps_attributes: bool,
+    /// Copies of the sources' chunks that their nodes may not have reported yet.
+    #[serde(default, rename = "vouched@16")]
+    pub vouched: Vec<VouchedCopy>,
 }
 
 /// A source of a composition.
@@ -133,6 +138,7 @@ impl ComposeFile {
             author: Author::Trusted,
             merges_metadata: false,
             keeps_attributes: false,
+            vouched: Vec::new(),
         }
     }
 
@@ -162,6 +168,12 @@ impl ComposeFile {
     }
 
     pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
+        vouchers::decide_with(&self.vouched, (view, context), |view| {
+            self.compose(id, view, context)
+        })
+    }
+
+    fn compose(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
         let rows = self
             .sources
             .iter()

@@ -250,6 +250,7 @@ mod tests {
 
     fn commit(world: &mut World, copies: u32) -> Result<Response, Rejection> {
         world.apply(Command::PromoteFile(PromoteFile {
+            vouched: Vec::new(),
             source: upload(),
             copies,
             replaces: None,
