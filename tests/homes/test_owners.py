@@ -87,3 +87,15 @@ def test_volunteer_pauses_and_leaves(internet, cluster):
     assert all(chunks <= node.chunks() for node in others)
     ben.process.kill()
     ana.assert_reads("files", files)
+
+
+def test_last_node_that_stays_on_is_warned_when_it_leaves(internet, cluster):
+    (ben,) = open_volunteers(cluster, "ben")
+    for name in ("cat", "dan"):
+        volunteer_with(cluster, name, "--away-for=1d")
+    User(cluster, Server(internet, "ana")).put("files", random_files(), "--durability=3")
+    volunteer_with(cluster, "eve", "--away-for=1d")
+    assert "all_nodes_sleep" not in json.dumps(cluster.query("repair", "status"))
+
+    assert "all remaining nodes may sleep" in store(ben, "leave", "--no-wait")
+    wait_for(lambda: json.dumps(cluster.query("repair", "status")), lambda text: "all_nodes_sleep" in text)

@@ -126,6 +126,18 @@ impl NodeMap {
             .is_some_and(|until| self.now < until)
     }
 
+    /// Returns the nodes that are not leaving, if all of them may sleep. Then no chunk can keep a copy that is always present.
+    pub fn only_sleepers(&self) -> Vec<NodeId> {
+        let staying = || {
+            self.nodes()
+                .filter(|node| !node.row.is_removed() && node.row.drain().is_none())
+        };
+        if !staying().all(|node| node.row.disk.terms.may_sleep()) {
+            return Vec::new();
+        }
+        staying().map(|node| node.id.clone()).collect()
+    }
+
     /// Returns true if a node said in its last heartbeat that it has no space for a chunk.
     pub fn is_full(&self, id: &NodeId, size: ByteSize) -> bool {
         self.last_beat(id)

@@ -45,6 +45,7 @@ pub(super) fn assess(facts: &Facts<'_>) -> NodeFindings {
         }
     }
     by_kind.insert(ProblemKind::DrainsBlocked, blocked_drains(facts));
+    by_kind.insert(ProblemKind::AllNodesSleep, nodes.only_sleepers());
     if let Some(brake) = &nodes.brake {
         by_kind.insert(ProblemKind::RepairStopped, brake.silent.iter().cloned().collect());
     }

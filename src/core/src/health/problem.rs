@@ -88,6 +88,7 @@ problem_kinds! {
     NoSurvivingBackup, "no_surviving_backup", Notice;
     NoUpgradeBackup, "no_upgrade_backup", Notice;
     TooFewNodes, "too_few_nodes", Notice;
+    AllNodesSleep, "all_nodes_sleep", Notice;
     NodesAsleep, "nodes_asleep", Notice;
     NodesOutOfTraffic, "nodes_out_of_traffic", Notice;
     NodesInReserve, "nodes_in_reserve", Notice;

@@ -173,7 +173,10 @@ impl Drains {
                 .fresh_node_map(local_at(index), with_margin(context.deadline))
                 .await
             {
-                Ok(node_map) => blocker = drain_blocker(&node, wanted, &node_map),
+                Ok(node_map) => {
+                    blocker = drain_blocker(&node, wanted, &node_map);
+                    warnings.extend(sleep_warning(&node_map));
+                }
                 Err(error) => warnings.push(format!(
                     "cannot check if enough nodes remain ({error}); see `coordinator status`"
                 )),
@@ -227,6 +230,11 @@ fn others_in_service<'m>(node: &'m NodeId, node_map: &'m NodeMap) -> impl Iterat
 pub(crate) fn drain_blocker(node: &NodeId, wanted: usize, node_map: &NodeMap) -> Option<TooFewNodes> {
     let others = others_in_service(node, node_map).count();
     (others < wanted).then_some(TooFewNodes { others, wanted })
+}
+
+fn sleep_warning(node_map: &NodeMap) -> Option<String> {
+    (!node_map.only_sleepers().is_empty())
+        .then(|| "all remaining nodes may sleep, so files will be unreadable while they do".to_owned())
 }
 
 /// Returns a warning if some other nodes cannot fetch chunks from this one, and fewer than `wanted` can.

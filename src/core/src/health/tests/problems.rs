@@ -315,6 +315,14 @@ fn rows_of_terms() -> Vec<Row> {
     vec![
         row(with(laptop()), []),
         row(
+            ["a", "b", "c", "d"].into_iter().fold(healthy(), |scene, id| {
+                scene.node(store(id).capability("away-for", "3600"))
+            }),
+            [
+                "all_nodes_sleep, 4: All storage nodes may sleep, so files can be unreadable at times: a, b, c, d",
+            ],
+        ),
+        row(
             with(laptop().silent_for(3_599)),
             ["nodes_asleep, 1: Storage nodes are asleep or paused, as announced: a"],
         ),

@@ -135,6 +135,7 @@ impl ProblemKind {
             Self::NoSurvivingBackup => "No backup would survive the loss of all replicas",
             Self::NoUpgradeBackup => "The backup before the upgrade of the data version failed",
             Self::TooFewNodes => "New files get too few copies",
+            Self::AllNodesSleep => "All storage nodes may sleep, so files can be unreadable at times",
             Self::NodesAsleep => "Storage nodes are asleep or paused, as announced",
             Self::NodesOutOfTraffic => "Storage nodes have used up their monthly traffic, and refuse reads",
             Self::NodesInReserve => "Storage nodes keep the rest of their monthly traffic for last copies",
@@ -253,6 +254,7 @@ impl ProblemKind {
                  create`. This notice ends after a week."
             }
             Self::TooFewNodes => "Repair adds the others when enough nodes are in service.",
+            Self::AllNodesSleep => "Add two nodes that stay on. Repair then gives them a copy of each chunk.",
             Self::NodesAsleep => {
                 "Their copies do not count now. Repair waits for them where two others are present; \
                  `coordinator why node ID` says how long."

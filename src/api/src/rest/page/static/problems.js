@@ -17,6 +17,7 @@ import { state } from "./state.js";
 const SECTIONS = {
   nodes_dead: "#nodes",
   nodes_in_doubt: "#nodes",
+  all_nodes_sleep: "#nodes",
   nodes_asleep: "#nodes",
   nodes_out_of_traffic: "#nodes",
   nodes_in_reserve: "#nodes",
