@@ -108,6 +108,9 @@ impl SetNodeState {
             NodeStateChange::Leave => {
                 DesiredState::Draining(self.drain(AfterDrain::Remove, node, view, context))
             }
+            NodeStateChange::Pause { .. } if node.drain().is_some() => {
+                return Err(self.refusal("it is leaving; wait for that, or cancel it first"));
+            }
             NodeStateChange::Pause { span, limit } => {
                 // The limit counts from the start of the silence, so repeating the request gains no time.
                 let latest = node.silent_since().unwrap_or(context.now).plus(limit);

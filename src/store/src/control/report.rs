@@ -244,9 +244,7 @@ impl Standing {
             } => {
                 let eta = eta_seconds
                     .map(|seconds| format!(", about {}", duration::display(Duration::from_secs(seconds))));
-                let obstacle = obstacle
-                    .as_ref()
-                    .map(|obstacle| format!("; waiting, because {obstacle}"));
+                let obstacle = obstacle.as_ref().map(|obstacle| format!("; delayed: {obstacle}"));
                 format!(
                     "leaving, keep the node running: {} % done, {copies_left} chunks ({}) left{}{}",
                     progress_permille / 10,

@@ -83,6 +83,14 @@ fn restart_does_not_renew_the_wait_for_a_node_without_traffic() {
 }
 
 #[test]
+fn pause_does_not_cancel_leaving() {
+    let mut world = World::with_nodes(["n1"]);
+    world.apply(set_state("n1", Leave)).unwrap();
+    assert!(needs_operator(&mut world, PAUSE));
+    assert!(world.node("n1").drain().is_some());
+}
+
+#[test]
 fn node_ends_its_own_requests_but_no_orders() {
     let decommission = NodeStateChange::Drain {
         then: AfterDrain::Remove,
