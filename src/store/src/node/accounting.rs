@@ -24,6 +24,9 @@ const SAVE_INTERVAL: Duration = Duration::from_mins(10);
 /// The count is also saved after this fraction of the limit, which bounds what a crash forgets.
 const SAVES_PER_LIMIT: u64 = 1_000;
 
+/// The same bound in bytes, for a node with a high limit or none. Its owner still reads the count.
+const MAX_UNSAVED: u64 = 4_000_000;
+
 /// Maximum delay of a stop by the last save.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -78,7 +81,9 @@ async fn keep_saved(node: &Node) {
     }
     let traffic = &node.traffic;
     let limit = traffic.limits().monthly_traffic;
-    let step = limit.map_or(u64::MAX, |limit| (limit / SAVES_PER_LIMIT).max(1));
+    let step = limit.map_or(MAX_UNSAVED, |limit| {
+        (limit / SAVES_PER_LIMIT).clamp(1, MAX_UNSAVED)
+    });
     let log_throttle = Throttle::new(Duration::from_hours(1));
     let mut saved = (traffic.month(), traffic.allowance(), Instant::now());
     loop {
