@@ -20,7 +20,7 @@ use crate::TransferError;
 /// Header of a `PUT` with the ids of the nodes that should get the chunk next. The response repeats it if the node tries that.
 pub const FORWARD_TO: &str = "forward-to";
 
-/// Header of the response to a probe, if the node forwards: its owner's limit in bytes per second, or [`UNLIMITED`].
+/// Header of the response to a probe, if the node forwards: the highest rate of a client that gains by it in bytes per second, or [`UNLIMITED`].
 pub const FORWARD_RATE: &str = "forward-rate";
 
 /// Value of [`FORWARD_RATE`] without a limit.

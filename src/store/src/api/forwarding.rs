@@ -51,7 +51,10 @@ enum ForwardError {
 /// Returns the value of [`FORWARD_RATE`]; `None` if the node does not forward now.
 fn offer(node: &Node) -> Option<String> {
     node.traffic().require(Allowance::Available).ok()?;
-    let rate = node.traffic().limits().upload_rate;
+    let limits = node.traffic().limits();
+    // A client that comes near the limit on downloads is slowed by this node, and not by its own uplink.
+    let near_download_rate = limits.download_rate.map(|rate| rate / 4 * 3);
+    let rate = limits.upload_rate.into_iter().chain(near_download_rate).min();
     Some(rate.map_or_else(|| UNLIMITED.to_owned(), |rate| rate.to_string()))
 }
 

@@ -14,8 +14,8 @@ use crate::{Files, Forwarding};
 /// Smaller chunks take their time for round trips, and forwarding adds some.
 pub(in crate::files) const LARGE_CHUNK: u64 = 256 << 10;
 
-/// On a faster uplink, those round trips cost more than the further copies. In bytes per second.
-const FAST_UPLINK: f64 = 25e6;
+/// Few homes have a faster uplink, so trying their nodes would only waste their traffic. In bytes per second.
+const FAST_UPLINK: f64 = 6.25e6;
 
 /// A node that returns a probe within this time is as good as in the LAN.
 const LAN_PROBE: Duration = Duration::from_millis(10);
@@ -229,9 +229,12 @@ impl Forwarder<'_> {
         self.offer.probe_time * 2
     }
 
-    /// Returns true if its owner's limit is below the rate of the client.
+    /// Returns true if the client has turned out to be faster than the owner's limit, or too fast for any forwarding.
     pub(in crate::files) fn is_limited(&self) -> bool {
-        self.uplink.state.lock().is_faster_than(self.offer.rate as f64)
+        self.uplink
+            .state
+            .lock()
+            .is_faster_than(FAST_UPLINK.min(self.offer.rate as f64))
     }
 
     /// Records that the node was at least as fast as the client would have been.
@@ -320,7 +323,10 @@ mod tests {
         assert!(uplink.wants_forwarding(MB) && uplink.needs_probe("a"));
 
         // Only their sum is fast.
-        let times = tokio::join!(upload(&uplink, 20 * MB, 1_000), upload(&uplink, 20 * MB, 1_000));
+        probe(&uplink, "a", 300, Some(u64::MAX));
+        let running = uplink.choose(&["a"]).unwrap();
+        let times = tokio::join!(upload(&uplink, 4 * MB, 1_000), upload(&uplink, 4 * MB, 1_000));
+        assert!(running.is_limited());
         assert_eq!(times, (Duration::from_millis(500), Duration::from_millis(500)));
         assert!(!uplink.wants_forwarding(MB));
         uplink.mode = Forwarding::Always;
