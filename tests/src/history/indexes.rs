@@ -25,8 +25,8 @@ pub enum Contradiction {
     /// A response without an index cannot be checked.
     #[error("the response has no index:\n  {0}")]
     MissingIndex(Box<Operation>),
-    /// Two commands have the same index.
-    #[error("two commands have the same index:\n  {0}\n  {1}")]
+    /// Two commands for one key have the same index.
+    #[error("two commands for one key have the same index:\n  {0}\n  {1}")]
     DuplicateIndex(Box<Operation>, Box<Operation>),
     /// One operation completed before the other started, but has the higher index.
     #[error(
