@@ -42,7 +42,7 @@ impl Access {
             admission: RwLock::default(),
             probes: std::array::from_fn(|_| Semaphore::new(reaching::PROBES_PER_GROUP)),
             expiring: RwLock::default(),
-            ticket_key: TicketKey::new(&rand::random())
+            ticket_key: TicketKey::new(&base.ids.key())
                 .inspect_err(|error| tracing::error!(%error, "Cannot create a key for tickets"))
                 .ok(),
         })

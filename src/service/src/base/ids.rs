@@ -9,7 +9,7 @@ use zephyrfs_core::id::{NodeId, RequestId};
 pub struct IdSource(Arc<dyn Fn() -> [u8; 16] + Send + Sync>);
 
 impl IdSource {
-    /// Creates a source of random ids.
+    /// Creates a source of unpredictable ids.
     pub fn random() -> Self {
         Self::from_fn(rand::random)
     }
@@ -27,6 +27,12 @@ impl IdSource {
     /// Returns an id for a node that registers without one: 32 hex digits.
     pub(crate) fn node(&self) -> NodeId {
         NodeId::from(RequestId::from_bytes((self.0)()).to_string())
+    }
+
+    /// Returns the seed of a secret key.
+    pub(crate) fn key(&self) -> [u8; 32] {
+        let halves = [(self.0)(), (self.0)()];
+        std::array::from_fn(|position| halves[position / 16][position % 16])
     }
 
     /// Returns a seed for the selection of nodes.
