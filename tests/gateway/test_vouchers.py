@@ -67,6 +67,24 @@ def test_nodes_report_the_chunks_of_an_upload_that_is_never_committed():
         wait_for(lambda: len(upload.begin()) == 3, "the reports of the nodes")
 
 
+def test_voucher_ends_when_its_node_finds_the_chunk_missing():
+    with deployed(BINARIES) as network:
+        upload = Upload(network)
+        vouchers = upload.send()
+        copies = list(network.root.glob(f"**/chunks/*/{CHUNK}"))
+        assert len(copies) == 3
+        for copy in copies:
+            copy.unlink()
+        for node in upload.nodes:
+            assert requests.get(f"{node['address']}/chunks/{CHUNK}").status_code == 404
+
+        def has_noticed(node):
+            return "store_damaged_chunks_total 1" in requests.get(f"{node['address']}/metrics").text
+
+        wait_for(lambda: all(map(has_noticed, upload.nodes)) and not upload.begin(), "the reports of the losses")
+        assert "0 confirmed" in upload.commit(vouchers)["details"]
+
+
 @pytest.mark.parametrize("is_secure", [False, True])
 def test_made_up_vouchers_count_only_for_a_caller_that_could_report_for_the_nodes(
     is_secure,

@@ -31,6 +31,8 @@ enum ChunkChange {
     Vouched(wire::HeldChunk, u64),
     Removed(String),
     Verified(wire::Verification),
+    /// No change; it only ends the wait of those before it.
+    Flush,
 }
 
 /// Reason why a copy does not count.
@@ -102,6 +104,14 @@ impl Confirmations {
         self.enqueue(ChunkChange::Vouched(chunk, registration)).await
     }
 
+    /// Waits until the coordinator has answered all earlier reports, including those that follow vouchers.
+    ///
+    /// # Errors
+    /// [`Unconfirmed::Unavailable`].
+    pub async fn flush(&self) -> Result<(), Unconfirmed> {
+        self.report(ChunkChange::Flush).await
+    }
+
     /// Waits until the coordinator has recorded that a chunk is gone.
     ///
     /// # Errors
@@ -147,7 +157,9 @@ async fn answer(
 ) -> Option<Vec<Waiting>> {
     let mut report = wire::ReportChunksRequest {
         node_id,
-        has_vouched: are_vouched(&batch),
+        has_vouched: batch
+            .iter()
+            .all(|(change, _)| matches!(change, ChunkChange::Vouched(..) | ChunkChange::Flush)),
         ..Default::default()
     };
     let mut latest = BTreeMap::new();
@@ -166,6 +178,7 @@ async fn answer(
                 latest.insert(id, None);
             }
             ChunkChange::Verified(result) => report.verifications.push(result.clone()),
+            ChunkChange::Flush => {}
         }
     }
     for (id, chunk) in latest {
@@ -174,7 +187,12 @@ async fn answer(
             None => report.removed.push(id.clone()),
         }
     }
-    let rejected = send(report, links, process).await;
+    let is_empty = report.chunks.is_empty() && report.removed.is_empty() && report.verifications.is_empty();
+    let rejected = if is_empty {
+        Ok(BTreeSet::new())
+    } else {
+        send(report, links, process).await
+    };
     if batch.len() > 1 && rejected.as_ref().is_err_and(is_too_large) {
         return Some(batch);
     }

@@ -200,6 +200,8 @@ async fn report_if_lost(node: &Node, id: ChunkId) -> Result<(), ChunkError> {
 
 /// Returns true if the coordinator has a confirmed copy on this node.
 async fn is_confirmed(node: &Node, id: ChunkId) -> Result<bool, ChunkError> {
+    // A chunk with a voucher is reported late. Its loss must end the voucher too.
+    node.recorded(node.confirmations.flush().await, ChunkError::Unanswered)?;
     let own = node.id();
     // This question is cheaper, but its answer includes copies that are only assigned.
     if !node
