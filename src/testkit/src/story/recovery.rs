@@ -21,7 +21,9 @@ const PLAIN_REPAIR_TIMEOUT: u32 = 16;
 const STEP_TIMEOUT: u32 = 120;
 /// Time in which no task may be created, in heartbeat intervals.
 const QUIET: u32 = 20;
-/// Bytes that a node may send in that time. At the default interval, this is 50 MB a day.
+/// Pause after a wave of rebalancing in which no copy could move, in heartbeat intervals.
+const REBALANCING_PAUSE: u32 = 60;
+/// Bytes that a node may send in [`QUIET`]. At the default interval, this is 50 MB a day.
 const QUIET_BYTES: u64 = 115_000;
 
 impl From<ClientError> for Finding {
@@ -128,6 +130,21 @@ impl<W: World> Story<'_, W> {
             self.wait_until(Instant::now() + self.world.policy().gc_grace)
                 .await?;
         }
+        self.settle(limit).await?;
+        match self.check_quiet(QUIET).await {
+            // This wave may have waited out a long pause. After it, the network must be quiet for longer than such a pause.
+            Err(finding) if finding.to_string().contains(r#""class":"rebalance""#) => {
+                self.settle(limit).await?;
+                self.check_quiet(QUIET + REBALANCING_PAUSE).await?;
+            }
+            result => result?,
+        }
+        self.check_honesty().await?;
+        self.check_answers(true).await
+    }
+
+    /// Waits until all work has ended.
+    async fn settle(&mut self, limit: Duration) -> Result<(), Finding> {
         // Twice, because the end of one kind of work can start another one after the next heartbeat and the pause of rebalancing.
         self.eventually(limit, async |story| {
             story.check_tidy().await?;
@@ -136,9 +153,13 @@ impl<W: World> Story<'_, W> {
         })
         .await?;
         // A lost file leaves no garbage to wait for, but its nodes are still told to delete it.
-        self.wait_until(self.grace_ends + self.beat * 6).await?;
+        self.wait_until(self.grace_ends + self.beat * 6).await
+    }
+
+    /// Checks that nothing happens for some heartbeat intervals.
+    async fn check_quiet(&mut self, beats: u32) -> Result<(), Finding> {
         let (disks, sent_before) = (self.world.truth(), self.world.sent_bytes());
-        for _ in 0..QUIET {
+        for _ in 0..beats {
             self.wait(1).await?;
             self.check_no_tasks().await?;
         }
@@ -146,13 +167,12 @@ impl<W: World> Story<'_, W> {
             return Property::Quiet.fails("chunks still move", "the disks have changed");
         }
         for (node, (before, now)) in sent_before.into_iter().zip(self.world.sent_bytes()).enumerate() {
-            if now - before > QUIET_BYTES {
+            if now - before > QUIET_BYTES * u64::from(beats) / u64::from(QUIET) {
                 let details = format!("{} bytes from n{node}", now - before);
                 return Property::Quiet.fails("an idle node sends too much", details);
             }
         }
-        self.check_honesty().await?;
-        self.check_answers(true).await
+        Ok(())
     }
 
     /// Waits until a check passes. The operator releases the brake, because the silent nodes will not return.
