@@ -84,7 +84,7 @@ def test_download_through_long_queues_causes_at_most_one_election(internet):
     assert elections <= 1 + stalls
 
 
-def test_idle_leader_sends_less_than_700_mb_a_day(internet):
+def test_idle_leader_sends_less_than_600_mb_a_day(internet):
     hosts = replica_hosts(internet, hairpin=True)
     wait_for_three_voters(Cluster(*hosts))
 
@@ -96,4 +96,4 @@ def test_idle_leader_sends_less_than_700_mb_a_day(internet):
         return sent * 86_400 / (time.monotonic() - began)
 
     # The pace of a LAN needs over 1,000 MB. It slows down once all replicas have measured their lines.
-    wait_for(busiest_line_per_day, lambda sent: sent < 700_000_000)
+    wait_for(busiest_line_per_day, lambda sent: sent < 600_000_000)
