@@ -76,7 +76,10 @@ impl Cluster {
             began: self.began,
         });
         let (metrics, random) = (Metrics::new().unwrap(), self.random.clone());
-        let ids = IdSource::from_fn(move || random.draw(|random| random.random()));
+        // Not drawn, because that would give the seeds that once failed other stories.
+        let key_seed = blake3::hash(format!("{replica} {:?}", self.began.elapsed()).as_bytes());
+        let ids =
+            IdSource::from_fn(move || random.draw(|random| random.random())).with_key_seed(key_seed.into());
         let service = Arc::new(Service::new(
             Arc::clone(&engine),
             Limits::default(),
