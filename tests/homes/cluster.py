@@ -65,7 +65,12 @@ class Cluster:
         for host, name in zip(hosts, self.names, strict=True):
             host.start("coordinator", command, env, cwd=self.directory / name)
         wait_for(lambda: self.run("node", "list", output="json", check=False), lambda text: "items" in text)
-        self.token = self.query("token", "create", "user", "--role=client")["token"]
+        # A new cluster of several replicas refuses this until it has raised its data version.
+        created = wait_for(
+            lambda: self.run("token", "create", "user", "--role=client", output="json", check=False),
+            lambda text: "zfs_" in text,
+        )
+        self.token = json.loads(created)["token"]
 
     def run(self, *arguments, output="table", check=True):
         """Runs a command as the operator, on the first replica's host."""
