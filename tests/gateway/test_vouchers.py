@@ -28,26 +28,14 @@ class Upload:
 
     def begin(self):
         """Returns the nodes that are known to have the chunk."""
-        upload = {
-            "file_id": "f",
-            "file_name": "f",
-            "file_size": len(CONTENT),
-            "file_hash": CHUNK,
-        }
-        begun = self.post(
-            "/uploads",
-            {"uploads": [upload | {"chunks": [{"hash": CHUNK, "size": len(CONTENT)}]}]},
-        )
+        upload = {"file_id": "f", "file_name": "f", "file_size": len(CONTENT), "file_hash": CHUNK}
+        begun = self.post("/uploads", {"uploads": [upload | {"chunks": [{"hash": CHUNK, "size": len(CONTENT)}]}]})
         self.id, self.nodes = begun["results"][0]["upload_id"], begun["nodes"]
         return begun["results"][0]["chunks"][0]["stored"]
 
     def send(self):
         puts = [
-            requests.put(
-                f"{node['address']}/chunks/{CHUNK}",
-                CONTENT,
-                headers={"Voucher": "wanted"},
-            )
+            requests.put(f"{node['address']}/chunks/{CHUNK}", CONTENT, headers={"Voucher": "wanted"})
             for node in self.nodes
         ]
         return [put.headers["Voucher"] for put in puts]
@@ -55,9 +43,7 @@ class Upload:
     def commit(self, vouchers):
         """Returns the refusal, if there is one."""
         commit = {"file_id": "f", "upload_id": self.id, "vouchers": vouchers}
-        return self.post("/uploads/commit", {"uploads": [commit]})["results"][0][
-            "refusal"
-        ]
+        return self.post("/uploads/commit", {"uploads": [commit]})["results"][0]["refusal"]
 
 
 def test_nodes_report_the_chunks_of_an_upload_that_is_never_committed():
@@ -86,16 +72,12 @@ def test_voucher_ends_when_its_node_finds_the_chunk_missing():
 
 
 @pytest.mark.parametrize("is_secure", [False, True])
-def test_made_up_vouchers_count_only_for_a_caller_that_could_report_for_the_nodes(
-    is_secure,
-):
+def test_made_up_vouchers_count_only_for_a_caller_that_could_report_for_the_nodes(is_secure):
     with deployed(BINARIES, is_secure=is_secure) as network:
 
         def made_up(node):
             known = network.command("node", "show", node["node_id"])["capabilities"]
-            name = (
-                base64.urlsafe_b64encode(node["node_id"].encode()).decode().rstrip("=")
-            )
+            name = base64.urlsafe_b64encode(node["node_id"].encode()).decode().rstrip("=")
             return f"{CHUNK}.{len(CONTENT)}.{known['incarnation']}.{known['registration']}.1000.0.{name}.{'A' * 86}"
 
         upload = Upload(network)

@@ -27,9 +27,7 @@ def status(node):
 
 def test_limits_apply_to_the_line_but_not_to_the_lan(internet, cluster):
     rate = 500_000
-    ben = volunteer_with(
-        cluster, "ben", "--upload-rate=4Mbit/s", "--download-rate=500kB/s"
-    )
+    ben = volunteer_with(cluster, "ben", "--upload-rate=4Mbit/s", "--download-rate=500kB/s")
     line = ben.host.site.line
     ana = User(cluster, Server(internet, "ana"))
     files = random_files(count=2, size=1_000_000)
@@ -38,11 +36,7 @@ def test_limits_apply_to_the_line_but_not_to_the_lan(internet, cluster):
     ana.put("files", files, "--durability=1")
     assert time.monotonic() - began > 2_000_000 / rate
 
-    began, on_line, counted = (
-        time.monotonic(),
-        line.sent_bytes,
-        status(ben)["month"]["sent"],
-    )
+    began, on_line, counted = (time.monotonic(), line.sent_bytes, status(ben)["month"]["sent"])
     ana.assert_reads("files", files)
     on_line, counted = line.sent_bytes - on_line, status(ben)["month"]["sent"] - counted
     print(f"on the line: {on_line}, counted: {counted}")
@@ -62,9 +56,7 @@ def test_released_client_leaves_a_node_that_is_short_of_traffic(internet, cluste
     ana = User(cluster, Server(internet, "ana"), RELEASE_0_18)
     ana.put("files", files, "--durability=3")
     ana.put("large", random_files(count=1, size=7_000_000))
-    wait_for(
-        lambda: status(ben)["allowance"], lambda allowance: allowance != "available"
-    )
+    wait_for(lambda: status(ben)["allowance"], lambda allowance: allowance != "available")
 
     before = ben.host.site.line.sent_bytes
     ana.assert_reads("files", files)
@@ -74,9 +66,7 @@ def test_released_client_leaves_a_node_that_is_short_of_traffic(internet, cluste
 
 def test_count_of_traffic_is_saved_without_a_limit(internet, cluster):
     (ben,) = open_volunteers(cluster, "ben")
-    User(cluster, Server(internet, "ana")).put(
-        "film", random_files(count=1, size=10_000_000), "--durability=1"
-    )
+    User(cluster, Server(internet, "ana")).put("film", random_files(count=1, size=10_000_000), "--durability=1")
     wait_for(lambda: Path(ben.disk, "traffic").exists())
 
 
@@ -110,14 +100,9 @@ def test_last_node_that_stays_on_is_warned_when_it_leaves(internet, cluster):
     (ben,) = open_volunteers(cluster, "ben")
     for name in ("cat", "dan"):
         volunteer_with(cluster, name, "--away-for=1d")
-    User(cluster, Server(internet, "ana")).put(
-        "files", random_files(), "--durability=3"
-    )
+    User(cluster, Server(internet, "ana")).put("files", random_files(), "--durability=3")
     volunteer_with(cluster, "eve", "--away-for=1d")
     assert "all_nodes_sleep" not in json.dumps(cluster.query("repair", "status"))
 
     assert "all remaining nodes may sleep" in store(ben, "leave", "--no-wait")
-    wait_for(
-        lambda: json.dumps(cluster.query("repair", "status")),
-        lambda text: "all_nodes_sleep" in text,
-    )
+    wait_for(lambda: json.dumps(cluster.query("repair", "status")), lambda text: "all_nodes_sleep" in text)

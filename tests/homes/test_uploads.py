@@ -4,15 +4,7 @@ import os
 
 from cluster import Cluster
 from network import Server, at_home
-from programs import (
-    NODE_PORT,
-    REACHED_DIRECTLY,
-    Gateway,
-    Node,
-    User,
-    open_volunteers,
-    relayed_volunteers,
-)
+from programs import NODE_PORT, REACHED_DIRECTLY, Gateway, Node, User, open_volunteers, relayed_volunteers
 from support import random_files, wait_for
 
 MB = 1_000_000
@@ -38,9 +30,7 @@ def test_uploads_cross_a_slow_uplink_once(internet, cluster):
     open_volunteers(cluster, "ben", "cat")
     relayed_volunteers(cluster, "dan", "eve")
     # With a prefix, the commit needs receipts.
-    cluster.token = cluster.query(
-        "token", "create", "ana", "--role=client", "--prefix=ana/"
-    )["token"]
+    cluster.token = cluster.query("token", "create", "ana", "--role=client", "--prefix=ana/")["token"]
     ana = User(cluster, at_home(internet, "ana"))
     gateway = Gateway(cluster, ana.host)
     line = ana.host.site.line
@@ -54,12 +44,7 @@ def test_uploads_cross_a_slow_uplink_once(internet, cluster):
     # Headers and probes add about 0.1. Sending only the smallest photo directly would add 0.4.
     assert times_sent(line, 10 * MB, put_photos) < 1.2
     ana.assert_reads("ana/photos", photos)
-    assert (
-        times_sent(
-            line, 4 * MB, lambda: gateway.request("PUT", "ana/film", os.urandom(4 * MB))
-        )
-        < 1.2
-    )
+    assert times_sent(line, 4 * MB, lambda: gateway.request("PUT", "ana/film", os.urandom(4 * MB))) < 1.2
 
 
 def test_nodes_with_slower_uplinks_forward_little(internet, cluster):
@@ -84,17 +69,13 @@ def test_limits_of_nodes_are_not_taken_for_a_slow_uplink(internet, cluster):
     for name in ("ben", "cat", "dan"):
         host = at_home(internet, name)
         host.site.forward(host, NODE_PORT)
-        nodes.append(
-            Node(cluster, host, "--upload-rate=500kB/s", "--download-rate=500kB/s")
-        )
+        nodes.append(Node(cluster, host, "--upload-rate=500kB/s", "--download-rate=500kB/s"))
     for node in nodes:
         node.process.wait_for_log(REACHED_DIRECTLY)
     # With the short delays of these tests, repair would send copies too.
     cluster.run("repair", "pause")
 
-    User(cluster, Server(internet, "ana")).put(
-        "film", random_files(count=1, size=4 * MB), "--durability=3"
-    )
+    User(cluster, Server(internet, "ana")).put("film", random_files(count=1, size=4 * MB), "--durability=3")
     sent = [node.host.site.line.sent_bytes for node in nodes]
     print(f"the nodes have sent {sent} bytes")
     # Forwarding all chunks would take 8 MB.
@@ -102,18 +83,11 @@ def test_limits_of_nodes_are_not_taken_for_a_slow_uplink(internet, cluster):
 
 
 def test_client_sends_the_copy_that_no_node_can_forward(internet):
-    delays = {
-        f"coordinator.repair_delay{suffix}": "1h" for suffix in ("", "_few", "_last")
-    }
+    delays = {f"coordinator.repair_delay{suffix}": "1h" for suffix in ("", "_few", "_last")}
     cluster = Cluster(Server(internet, "server"), settings=delays)
     ben, cat, dan = open_volunteers(cluster, "ben", "cat", "dan")
     for node in (ben, cat):
-        node.host.site.edge.run(
-            [
-                "nft",
-                f"insert rule inet home firewall ip daddr {dan.host.site.public_ip} drop",
-            ]
-        )
+        node.host.site.edge.run(["nft", f"insert rule inet home firewall ip daddr {dan.host.site.public_ip} drop"])
     ana = User(cluster, at_home(internet, "ana"))
     ana.host.site.line.up_mbits = 15
     ana.put("photos", random_files(count=2, size=MB))
