@@ -1,8 +1,8 @@
 """A volunteer limits their node, pauses it, and leaves."""
 
+import itertools
 import json
 import time
-from pathlib import Path
 
 from network import Host, Server, at_home
 from programs import NODE_PORT, REACHED_DIRECTLY, Node, User, open_volunteers
@@ -36,7 +36,9 @@ def test_limits_apply_to_the_line_but_not_to_the_lan(internet, cluster):
     ana.put("files", files, "--durability=1")
     assert time.monotonic() - began > 2_000_000 / rate
 
-    began, on_line, counted = (time.monotonic(), line.sent_bytes, status(ben)["month"]["sent"])
+    began = time.monotonic()
+    on_line = line.sent_bytes
+    counted = status(ben)["month"]["sent"]
     ana.assert_reads("files", files)
     on_line, counted = line.sent_bytes - on_line, status(ben)["month"]["sent"] - counted
     print(f"on the line: {on_line}, counted: {counted}")
@@ -66,8 +68,19 @@ def test_released_client_leaves_a_node_that_is_short_of_traffic(internet, cluste
 
 def test_count_of_traffic_is_saved_without_a_limit(internet, cluster):
     (ben,) = open_volunteers(cluster, "ben")
-    User(cluster, Server(internet, "ana")).put("film", random_files(count=1, size=10_000_000), "--durability=1")
-    wait_for(lambda: Path(ben.disk, "traffic").exists())
+    ana = User(cluster, Server(internet, "ana"))
+    file = ben.disk / "traffic"
+    numbers = itertools.count()
+
+    def saved_after_a_put():
+        """Returns the received bytes that the file names."""
+        ana.put(f"film-{next(numbers)}", random_files(count=1, size=5_000_000), "--durability=1")
+        fields = file.read_text().split() if file.exists() else []
+        return int(fields[4]) if fields else 0
+
+    # A node also saves when its first month begins, so only a count that keeps growing shows the regular saves.
+    first = wait_for(saved_after_a_put, lambda received: received > 0, pause=1)
+    wait_for(saved_after_a_put, lambda received: received >= first + 10_000_000, pause=1)
 
 
 def test_volunteer_pauses_and_leaves(internet, cluster):
