@@ -32,7 +32,8 @@ def traced(tmp_path_factory):
 
 class Cluster:
     def __init__(self, network, traced):
-        self.api, self.ca = network.endpoint.split(",")[0] + "/api/v1", network.ca
+        self.api = network.endpoint.split(",")[0] + "/api/v1"
+        self.ca = network.ca
         self.syncs = traced / "store.syncs"
         self.gateway = network.add_gateway()
         self.callers = [{"Authorization": f"Bearer {network.token('client')}"} for _ in range(4)]
@@ -56,7 +57,8 @@ class Cluster:
                     assert response.ok, response.text
                     assert method != "GET" or response.content == files[name]
 
-        index, syncs = self.applied_index(), self.node_syncs()
+        index = self.applied_index()
+        syncs = self.node_syncs()
         with ThreadPoolExecutor(connections) as pool:
             list(pool.map(work, range(connections)))
         return (self.applied_index() - index) / len(files), (self.node_syncs() - syncs) / len(files)

@@ -15,10 +15,12 @@ CHUNK = "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f"
 
 class Upload:
     def __init__(self, network):
-        self.api, self.session = f"{network.endpoint}/api/v1", requests.Session()
+        self.api = f"{network.endpoint}/api/v1"
+        self.session = requests.Session()
         if network.is_secure:
             self.session.headers["Authorization"] = f"Bearer {network.token('client')}"
-            self.session.verify, self.session.trust_env = network.ca, False
+            self.session.verify = network.ca
+            self.session.trust_env = False
         self.begin()
 
     def post(self, path, body):
@@ -30,7 +32,8 @@ class Upload:
         """Returns the nodes that are known to have the chunk."""
         upload = {"file_id": "f", "file_name": "f", "file_size": len(CONTENT), "file_hash": CHUNK}
         begun = self.post("/uploads", {"uploads": [upload | {"chunks": [{"hash": CHUNK, "size": len(CONTENT)}]}]})
-        self.id, self.nodes = begun["results"][0]["upload_id"], begun["nodes"]
+        self.id = begun["results"][0]["upload_id"]
+        self.nodes = begun["nodes"]
         return begun["results"][0]["chunks"][0]["stored"]
 
     def send(self):

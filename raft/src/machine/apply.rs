@@ -100,7 +100,8 @@ impl<R: AsyncRuntime> Machine<R> {
         let mut first = first.transpose()?;
         // Neither readers nor the disk may see a part of an entry.
         let mut state = self.store.write();
-        let (mut decisions, mut all_changes) = (Vec::with_capacity(commands.len()), Vec::new());
+        let mut decisions = Vec::with_capacity(commands.len());
+        let mut all_changes = Vec::new();
         for command in commands {
             let decided = first.take().map_or_else(|| decide(&state, command), Ok)?;
             let (result, changes) = write_decision(&mut state, decided)?;

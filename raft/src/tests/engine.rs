@@ -107,7 +107,8 @@ async fn concurrent_writes_are_applied_once() {
     }
 
     // Writes may share an index. Each must have one event, at the index of its response.
-    let (mut applied, mut after) = (BTreeMap::new(), before);
+    let mut applied = BTreeMap::new();
+    let mut after = before;
     while after < engine.totals().index {
         let events = engine.events(after, 100, TIMEOUT).await.unwrap();
         for group in &events.groups {

@@ -123,10 +123,12 @@ def measure(system: System, load: Load) -> Result:
     shares = [requests[first :: load.connections] for first in range(load.connections)]
     # Otherwise, this load would wait for what an earlier one has left unwritten.
     os.sync()
-    before, began = system.cpu_seconds(), time.monotonic()
+    before = system.cpu_seconds()
+    began = time.monotonic()
     with ThreadPoolExecutor(load.connections) as pool:
         list(pool.map(lambda share: send(system, share), shares))
-    seconds, after = time.monotonic() - began, system.cpu_seconds()
+    seconds = time.monotonic() - began
+    after = system.cpu_seconds()
     if load.proof:
         send(system, [signed(system, load.proof)])
     operations = len(load.calls) * load.weight

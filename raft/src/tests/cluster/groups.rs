@@ -50,7 +50,8 @@ fn write_together(sim: &Simulation, seed: u64, files: u64, history: &CallHistory
 async fn commands_per_entry(sim: &Simulation, history: &CallHistory) -> usize {
     let log = CommittedLog::of_all_replicas(sim).await;
     log.check(&history.calls());
-    let (mut writes, mut entries) = (BTreeSet::new(), BTreeSet::new());
+    let mut writes = BTreeSet::new();
+    let mut entries = BTreeSet::new();
     for (index, envelope) in log.commands() {
         if let Command::RegisterFile(command) = &envelope.proposal.command {
             assert!(writes.insert((index, &command.file)), "{index}: {}", command.file);
@@ -68,7 +69,8 @@ fn concurrent_commands_share_entries_unless_they_change_one_file_or_the_version_
             (Version::SHARED_ENTRIES, 1, false),
             (Version::HISTORY, CLIENTS, false),
         ] {
-            let (sim, history) = (start(seed, version).await, CallHistory::default());
+            let sim = start(seed, version).await;
+            let history = CallHistory::default();
             write_together(&sim, seed, files, &history).await;
             let average = commands_per_entry(&sim, &history).await;
             assert_eq!(average >= 2, shares, "{version}, {files} files: {average}");
@@ -79,7 +81,8 @@ fn concurrent_commands_share_entries_unless_they_change_one_file_or_the_version_
 #[test]
 fn shared_entries_survive_a_power_cut_of_the_leader() {
     each_seed(0..8, |seed| async move {
-        let (mut sim, history) = (start(seed, Version::NEWEST).await, CallHistory::default());
+        let mut sim = start(seed, Version::NEWEST).await;
+        let history = CallHistory::default();
         let writing = write_together(&sim, seed, CLIENTS / 2, &history);
         let crashing = async {
             let leader = sim.wait_ready(LONG).await;

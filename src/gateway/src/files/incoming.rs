@@ -202,7 +202,8 @@ impl Incoming {
         if bytes.len() < HASHED_ASIDE {
             self.hashers.update(&bytes);
         } else {
-            let (mut hashers, bytes) = (std::mem::take(&mut self.hashers), bytes.clone());
+            let mut hashers = std::mem::take(&mut self.hashers);
+            let bytes = bytes.clone();
             self.hashing = Some(tokio::task::spawn_blocking(move || {
                 hashers.update(&bytes);
                 hashers

@@ -49,7 +49,9 @@ impl Node {
             .process
             .vouch(self.id(), id.to_string(), size, registration)?;
         let reported = self.confirmations.follow_voucher(held(id, size), registration);
-        let (reported, needs_inventory) = (reported.await, Arc::clone(&self.needs_inventory));
+        // This waits only for its place among the reports. The task waits for the answer.
+        let reported = reported.await;
+        let needs_inventory = Arc::clone(&self.needs_inventory);
         tokio::spawn(async move {
             // An inventory is repeated until it arrives.
             if let Err(Unconfirmed::Unavailable(_)) = reported.await {

@@ -34,7 +34,7 @@ pub(super) struct HashedFile {
     pub(super) name: String,
     pub(super) size: u64,
     pub(super) hash: String,
-    /// Of the content. With encryption, it is not computed.
+    /// Hash of the content, or of a stream up to the end of this segment. Zero with encryption, where a seal takes its place.
     pub(super) plain_hash: blake3::Hash,
     pub(super) attributes: Option<FileAttributes>,
     pub(super) chunks: Arc<[Chunk]>,
