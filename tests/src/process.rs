@@ -134,13 +134,20 @@ impl Process {
     }
 
     /// Waits until the process has exited and returns its exit code.
+    #[allow(clippy::print_stderr, reason = "a test that fails shows this output")]
     pub(crate) async fn wait_for_exit(&mut self) -> Option<i32> {
         let status = until("the coordinator exits", async || {
             self.child.try_wait().ok().flatten()
         });
-        let code = status.await.code();
+        let status = status.await;
         self.read_to_end().await;
-        code
+        if status.code().is_none() {
+            eprintln!(
+                "The process ended with {status}:\n{}",
+                self.log.lines().join("\n")
+            );
+        }
+        status.code()
     }
 
     /// Waits until the log is read to its end.

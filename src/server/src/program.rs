@@ -59,6 +59,16 @@ pub fn block_on<T>(threads: Threads, work: impl Future<Output = T>) -> io::Resul
     Ok(result)
 }
 
+/// Runs blocking work that borrows from the current task.
+///
+/// The runtime may shut down meanwhile, and its timers then panic. So the task yields afterwards, which lets the runtime abort it.
+#[expect(clippy::disallowed_methods, reason = "this is the safe way to call it")]
+pub async fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
+    let result = tokio::task::block_in_place(work);
+    tokio::task::yield_now().await;
+    result
+}
+
 /// Logs the error that ends the program, and returns the exit code.
 pub fn fail(error: &dyn Display) -> ExitCode {
     tracing::error!("{error}");
@@ -70,4 +80,36 @@ pub fn fail(error: &dyn Display) -> ExitCode {
 pub fn fail_without_log(program: &str, error: &dyn Display) -> ExitCode {
     eprintln!("{program}: {error}");
     ExitCode::FAILURE
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use tokio::sync::oneshot;
+
+    use super::{Threads, block_in_place, block_on};
+
+    #[test]
+    fn task_that_blocks_beyond_the_shutdown_does_not_continue() {
+        let (release, released) = mpsc::channel::<()>();
+        let (report, has_continued) = mpsc::channel();
+        let (start, started) = oneshot::channel();
+        let task = async move {
+            block_in_place(move || {
+                start.send(()).unwrap();
+                released.recv().unwrap();
+            })
+            .await;
+            report.send(()).unwrap();
+        };
+        block_on(Threads::default(), async {
+            tokio::spawn(task);
+            started.await.unwrap();
+        })
+        .unwrap();
+
+        release.send(()).unwrap();
+        assert_eq!(has_continued.recv(), Err(mpsc::RecvError));
+    }
 }

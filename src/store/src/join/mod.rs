@@ -10,11 +10,11 @@ use std::time::{Duration, SystemTime};
 
 use axum::http::Uri;
 use parking_lot::Mutex;
-use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tonic::{Code, Status};
 use zephyrfs_client::agent::{Links, LinksError, SharedLinks};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_server::program::block_in_place;
 use zephyrfs_tls::joined::{create_key, public_key, token_id_of};
 use zephyrfs_tls::succession::Offer;
 use zephyrfs_tls::{
@@ -95,7 +95,7 @@ pub(crate) struct Joined {
 impl Joined {
     /// Joins, unless the node has done so before. `on_disks` is the id that its disks have.
     pub(crate) async fn start(text: &str, args: &Args, on_disks: Option<String>) -> Result<Self, JoinError> {
-        let mut joined = block_in_place(|| Self::prepare(text.parse()?, args, on_disks))?;
+        let mut joined = block_in_place(|| Self::prepare(text.parse()?, args, on_disks)).await?;
         let mut attempts = 1;
         while joined.state.certificate.is_empty() {
             match joined.renew(&joined.coordinators.clone()).await {
@@ -284,19 +284,20 @@ impl Joined {
             token_id(&self.invitation.token).to_owned(),
         );
         // The CAs in the response come without a proof, so only those in the directory count.
-        self.save()?;
+        self.save().await?;
         Ok(Duration::from_secs(issued.valid_for_seconds))
     }
 
-    fn save(&mut self) -> Result<(), JoinError> {
+    async fn save(&mut self) -> Result<(), JoinError> {
         block_in_place(|| {
             self.copy_to_other_disks();
             self.state.write(&self.home)
         })
+        .await
     }
 
     /// Trusts the endorsed CAs of an offer, and no longer those that were withdrawn.
-    fn learn_authorities(&mut self, offer: &Offer, links: &SharedLinks) -> Result<(), JoinError> {
+    async fn learn_authorities(&mut self, offer: &Offer, links: &SharedLinks) -> Result<(), JoinError> {
         let known = self.state.trust();
         let learned = known.after(offer);
         if offer.authorities.iter().any(|ca| !learned.listed.contains(ca)) {
@@ -308,7 +309,7 @@ impl Joined {
             return Ok(());
         }
         self.state.set_trust(&learned);
-        self.save()?;
+        self.save().await?;
         if learned.all() != known.all() {
             // Open connections may rest on a CA that was withdrawn.
             links.replace(Links::new(
@@ -359,7 +360,7 @@ impl Joined {
             while began.elapsed().is_ok_and(|elapsed| elapsed < pause) {
                 let offer = lessons.offer.lock().take();
                 if let Some(offer) = offer
-                    && let Err(error) = self.learn_authorities(&offer, &links)
+                    && let Err(error) = self.learn_authorities(&offer, &links).await
                 {
                     tracing::error!(%error, "Cannot keep the CAs of the cluster; repair the disk, or restart to use another one");
                 }
@@ -373,7 +374,8 @@ impl Joined {
                         if known > std::mem::replace(&mut known_disks, known) {
                             self.copy_to_other_disks();
                         }
-                    });
+                    })
+                    .await;
                 }
                 sleep(TICK).await;
             }
