@@ -30,9 +30,9 @@ const MAX_UNSAVED: u64 = 4_000_000;
 /// Maximum delay of a stop by the last save.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// True once the saved count is restored. The lock also keeps a save from overtaking an earlier one.
+/// The count that the file had at the start, once it is restored. The lock also keeps a save from overtaking an earlier one.
 #[derive(Default)]
-pub(super) struct IsRestored(Mutex<bool>);
+pub(super) struct Restored(Mutex<Option<Month>>);
 
 /// Runs until the future is dropped. A simulated node must not read the machine's clock.
 pub(crate) async fn account(node: &Node, has_machine_clock: bool) {
@@ -76,16 +76,19 @@ fn calendar(node: &Node, has_machine_clock: bool) -> Option<CalendarMonth> {
 }
 
 async fn keep_saved(node: &Node) {
-    while !restore(node).await {
-        sleep(TICK).await;
-    }
+    let restored = loop {
+        match restore(node).await {
+            Some(month) => break month,
+            None => sleep(TICK).await,
+        }
+    };
     let traffic = &node.traffic;
     let limit = traffic.limits().monthly_traffic;
     let step = limit.map_or(MAX_UNSAVED, |limit| {
         (limit / SAVES_PER_LIMIT).clamp(1, MAX_UNSAVED)
     });
     let log_throttle = Throttle::new(Duration::from_hours(1));
-    let mut saved = (traffic.month(), traffic.allowance(), Instant::now());
+    let mut saved = (restored, traffic.allowance(), Instant::now());
     loop {
         sleep(TICK).await;
         let (month, allowance) = (traffic.month(), traffic.allowance());
@@ -121,14 +124,16 @@ fn log_change(allowance: Allowance) {
     }
 }
 
-/// Adds the saved count, unless that was done before. Returns false while no disk can be read.
-pub(super) async fn restore(node: &Node) -> bool {
-    let mut is_restored = node.is_traffic_restored.0.lock().await;
-    if !*is_restored && let Ok(Some(saved)) = node.on_disks(|disks| read(disks)).await {
+/// Adds the saved count, unless that was done before. Returns that count; `None` while no disk can be read.
+pub(super) async fn restore(node: &Node) -> Option<Month> {
+    let mut restored = node.restored_traffic.0.lock().await;
+    if restored.is_none()
+        && let Ok(Some(saved)) = node.on_disks(|disks| read(disks)).await
+    {
         node.traffic.restore(saved);
-        *is_restored = true;
+        *restored = Some(saved);
     }
-    *is_restored
+    *restored
 }
 
 /// Returns the newest count, or an empty one; `None` if no disk can be read.
@@ -148,8 +153,8 @@ fn read(disks: &Disks) -> Option<Month> {
 
 /// Succeeds if one disk has the count.
 async fn save(node: &Node) -> Result<(), ChunkError> {
-    let is_restored = node.is_traffic_restored.0.lock().await;
-    if !*is_restored {
+    let restored = node.restored_traffic.0.lock().await;
+    if restored.is_none() {
         return Ok(());
     }
     let line = node.traffic.month().to_line();

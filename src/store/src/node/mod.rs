@@ -63,7 +63,7 @@ pub(crate) struct Node {
     locks: ChunkLocks,
     metrics: Metrics,
     traffic: Arc<Traffic>,
-    is_traffic_restored: accounting::IsRestored,
+    restored_traffic: accounting::Restored,
     lookups: reserve::Lookups,
     /// Chunks that could not be read, and were not examined yet.
     suspects: watch::Sender<BTreeSet<ChunkId>>,
@@ -141,7 +141,7 @@ impl Node {
             confirmations,
             locks: ChunkLocks::default(),
             traffic: Traffic::new(limits),
-            is_traffic_restored: accounting::IsRestored::default(),
+            restored_traffic: accounting::Restored::default(),
             lookups: reserve::Lookups::default(),
             suspects: watch::Sender::default(),
             wrong_sizes: parking_lot::Mutex::default(),
