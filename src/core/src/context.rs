@@ -67,6 +67,11 @@ impl Context {
         self.version >= Version(14)
     }
 
+    /// Returns true if a node without inventories that restarts with a lost disk has to show that the disk is back.
+    pub fn suspects_lost_disks(&self) -> bool {
+        self.version >= Version::DIRECTORY
+    }
+
     /// Returns true if a commit checks what its upload has declared: the sizes of the chunks, and the condition.
     pub fn checks_uploads(&self) -> bool {
         self.version >= Version::SIZES

@@ -76,7 +76,8 @@ impl RecordHeartbeats {
             // Such a node reports restarts and lost disks, so nothing has to be guessed.
             let is_named = context.tracks_copies() && !node.incarnation().is_empty();
             if let Some(disk) = disk.filter(|_| context.requires_proof() && !is_named) {
-                changed.get_or_insert_with(|| NodeRow::clone(node)).disk = disk;
+                changed.get_or_insert_with(|| NodeRow::clone(node)).disk =
+                    node.suspecting_loss(disk, context);
             }
             // A second process of such a node would keep trying to register.
             let is_over = |at| context.now.since(at) > self.inactive_after;

@@ -193,7 +193,7 @@ impl RegisterNode {
             },
             (Some(_), Some(_)) => restarted.emptied(context.now),
             _ if node.stays_lost(context) && reported > 0 => node.disk,
-            _ => restarted,
+            _ => node.suspecting_loss(restarted, context),
         }
     }
 }

@@ -55,6 +55,9 @@ pub struct ReviewDisks {
     /// Nodes that declared their terms before the data version could store them.
     #[serde(default, rename = "declared@16")]
     pub declared: Vec<NodeId>,
+    /// Restarted nodes that report only the chunks that they have received since they lost their disks.
+    #[serde(default, rename = "still_lost@16")]
+    pub still_lost: Vec<NodeId>,
 }
 
 impl ReviewDisks {
@@ -82,6 +85,7 @@ impl ReviewDisks {
                 .chain(self.replaced.iter().map(|(node, _)| node))
                 .chain(self.confined.iter().map(|(node, _)| node))
                 .chain(&self.declared)
+                .chain(&self.still_lost)
                 .cloned()
                 .collect(),
             usage: self.nodes.clone(),
@@ -147,6 +151,9 @@ impl ReviewDisks {
                 ..node.disk
             });
         }
+        for id in &self.still_lost {
+            change(id, &|node| node.disk.still_lost());
+        }
         for (id, is_confined) in &self.confined {
             change(id, &|node| DiskState {
                 reach: node.disk.reach.confined(*is_confined, context.now),
@@ -202,8 +209,11 @@ impl ReviewDisks {
                 continue;
             }
             let recorded = view.usage.get(*id).copied().unwrap_or_default().copies;
-            let disk = node.disk.reviewed_in(context, beat.stats.chunks_stored, recorded);
+            let mut disk = node.disk.reviewed_in(context, beat.stats.chunks_stored, recorded);
             if disk.evidence != node.disk.evidence {
+                if context.suspects_lost_disks() && !node.kind().sends_inventories() {
+                    disk.earlier_loss = None;
+                }
                 match disk.evidence {
                     DiskEvidence::Confirmed => confirmed.push((*id).clone()),
                     DiskEvidence::Lost => lost.push((*id).clone()),

@@ -55,7 +55,7 @@ pub struct DiskState {
     /// Whether others can read from the node.
     #[serde(default, rename = "reach@7")]
     pub reach: Reach,
-    /// Time of a loss that began before the last start. Only meaningful with [`DiskEvidence::Lost`].
+    /// Time of a loss that began before the last start. With [`DiskEvidence::Missing`], the disk may have returned since.
     #[serde(default, rename = "earlier_loss@14")]
     pub earlier_loss: Option<Timestamp>,
     /// Last time at which the node was inactive, and all its chunks were healthy without it.
@@ -115,6 +115,28 @@ impl DiskState {
             earlier_loss: Some(since),
             ..self
         })
+    }
+
+    /// Returns the time of a loss that the last start may or may not have ended.
+    pub fn suspected_loss(&self) -> Option<Timestamp> {
+        self.earlier_loss
+            .filter(|_| self.evidence == DiskEvidence::Missing)
+    }
+
+    /// Returns the state after the leader found that the [suspected loss](Self::suspected_loss) has not ended.
+    #[must_use]
+    pub(crate) fn still_lost(self) -> Self {
+        self.suspected_loss().map_or(self, |since| Self {
+            since,
+            evidence: DiskEvidence::Lost,
+            earlier_loss: None,
+            ..self
+        })
+    }
+
+    /// Returns true if a node that has received `new` chunks since a loss, and now reports `reported`, still has those, and no others.
+    pub const fn has_only(new: u64, reported: u64) -> bool {
+        reported <= new && reported >= new.div_ceil(LOST_SHARE)
     }
 
     /// Returns true if the node has started again, and has not shown since what its disk holds.

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::capability::{DISK_FAULT, INCARNATION};
-use super::{AfterDrain, ChunkRow, Contact, CopyState, DiskFault, DiskState, Drain, NodeKind, Traffic};
+use super::{
+    AfterDrain, ChunkRow, Contact, CopyState, DiskEvidence, DiskFault, DiskState, Drain, NodeKind, Traffic,
+};
 use crate::Context;
 use crate::status::NodeStatus;
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -216,6 +218,21 @@ impl NodeRow {
         context.tracks_copies()
             && !self.kind().sends_inventories()
             && self.disk.has_lost_copy(Timestamp::EPOCH)
+    }
+
+    /// Returns the state `restarted` of its disk, with the time of a loss that no inventory will find again. Chunks that arrived
+    /// since that loss would otherwise be taken for the lost ones.
+    pub(crate) fn suspecting_loss(&self, restarted: DiskState, context: &Context) -> DiskState {
+        let is_suspect = context.suspects_lost_disks()
+            && !self.kind().sends_inventories()
+            && restarted.evidence == DiskEvidence::Missing;
+        if !is_suspect {
+            return restarted;
+        }
+        DiskState {
+            earlier_loss: self.disk.lost_since().or_else(|| self.disk.suspected_loss()),
+            ..restarted
+        }
     }
 
     /// Returns the id of the registered process; empty if the node does not name it.

@@ -7,7 +7,7 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{CopyCount, DiskDoubt, DiskNews, NodeLookup, has_lost_disk};
 use zephyrfs_core::row::{DiskEvidence, DiskState, TaskKind};
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_core::{Command, NodeMap, ReadSet, Response, View};
+use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
 
 use super::Repairer;
 use crate::base::{ServiceError, local, unexpected_response};
@@ -65,7 +65,7 @@ impl Repairer {
                 .view("the usage of restarted nodes", reads, local(), None)
                 .await?
                 .value;
-            let mut changed = Vec::new();
+            let mut review = ReviewDisks::default();
             let mut doubts = Vec::new();
             for id in nodes {
                 let Some((node, beat)) = view.nodes.get(id).zip(view.beats.get(id)) else {
@@ -76,18 +76,29 @@ impl Repairer {
                 let timeout = self.base.settings().node_timeout.into();
                 let doubt = DiskDoubt::after(reviewed.doubts.get(id), beat.at, (now, copies), timeout);
                 let context = self.base.rules_context();
+                doubts.push((id.clone(), doubt));
+                let reported = beat.stats.chunks_stored;
+                let suspected = node.disk.suspected_loss();
+                if let Some(since) = suspected.filter(|_| !node.kind().sends_inventories())
+                    && DiskState::has_only(self.count_new_chunks(id, since).await?, reported)
+                {
+                    review.still_lost.push(id.clone());
+                    continue;
+                }
                 let has_news = match doubt.news(node, beat, copies, timeout, &context) {
                     DiskNews::None => false,
                     DiskNews::Lost => true,
-                    DiskNews::MissingUnlessChunksAreNew => !self.has_only_new_chunks(id, &view).await?,
+                    DiskNews::MissingUnlessChunksAreNew => match node.disk.lost_since() {
+                        Some(since) => self.count_new_chunks(id, since).await? < reported,
+                        None => true,
+                    },
                 };
                 if has_news {
-                    changed.push(id.clone());
+                    review.nodes.push(id.clone());
                 }
-                doubts.push((id.clone(), doubt));
             }
-            if !changed.is_empty() {
-                self.propose_review(changed, Vec::new()).await?;
+            if review != ReviewDisks::default() {
+                self.propose_review(review).await?;
             }
             reviewed.doubts.extend(doubts);
         }
@@ -105,7 +116,7 @@ impl Repairer {
             if CopyCount::new(&node, &row, beat.as_ref()).is_some()
                 && let Some(at) = self.count_copies(&node).await?
             {
-                self.propose_review(Vec::new(), vec![(node.clone(), at)]).await?;
+                self.propose_review(compared(&node, at)).await?;
                 tracing::info!(node_id = %node, "Node still has its chunks after its restart");
             }
         }
@@ -150,40 +161,23 @@ impl Repairer {
             .node(node)
             .is_some_and(|row| has_lost_disk(row, began, delay) && row.drain().is_none())
         {
-            self.propose_review(Vec::new(), vec![(node.clone(), began)])
-                .await?;
+            self.propose_review(compared(node, began)).await?;
         }
         Ok(())
     }
 
-    /// Returns true if uploads explain what a node with a lost disk reports. Its usage lacks those of deleted files.
-    async fn has_only_new_chunks(&self, id: &NodeId, view: &View) -> Result<bool, ServiceError> {
-        let Some((since, beat)) = view
-            .nodes
-            .get(id)
-            .and_then(|node| node.disk.lost_since())
-            .zip(view.beats.get(id))
-        else {
-            return Ok(false);
-        };
+    /// Counts the chunks of a node that were registered after `since`. Its usage lacks those of deleted files.
+    async fn count_new_chunks(&self, id: &NodeId, since: Timestamp) -> Result<u64, ServiceError> {
         let mut new = 0;
         let mut scan = self.base.scan_node(id, None);
         while let Some(page) = scan.next_page().await? {
             new += page.iter().filter(|(_, row)| row.created_at > since).count() as u64;
         }
-        Ok(new >= beat.stats.chunks_stored)
+        Ok(new)
     }
 
-    async fn propose_review(
-        &self,
-        nodes: Vec<NodeId>,
-        compared: Vec<(NodeId, Timestamp)>,
-    ) -> Result<(), ServiceError> {
-        let command = Command::ReviewDisks(ReviewDisks {
-            nodes,
-            compared,
-            ..ReviewDisks::default()
-        });
+    async fn propose_review(&self, review: ReviewDisks) -> Result<(), ServiceError> {
+        let command = Command::ReviewDisks(review);
         let Response::DisksReviewed { confirmed, lost } = self.base.propose_internal(command).await? else {
             return Err(unexpected_response("review_disks"));
         };
@@ -226,5 +220,13 @@ impl Repairer {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns the review of a node whose copies were all compared with its disk since `began`.
+fn compared(node: &NodeId, began: Timestamp) -> ReviewDisks {
+    ReviewDisks {
+        compared: vec![(node.clone(), began)],
+        ..ReviewDisks::default()
     }
 }
