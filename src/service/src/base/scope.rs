@@ -40,7 +40,8 @@ impl Scope {
         Self(Some(caller))
     }
 
-    pub(crate) fn identity(&self) -> Option<&Identity> {
+    /// Returns the caller, if it has valid credentials.
+    pub fn identity(&self) -> Option<&Identity> {
         self.0.as_ref()?.identity()
     }
 

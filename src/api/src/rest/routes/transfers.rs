@@ -24,7 +24,7 @@ use crate::rest::request::{FreshnessParams, JsonBody, PathId, ReadContext, Right
 use crate::rest::response::{ApiResult, JsonResponse, respond_or_reject};
 use crate::rest::state::RestState;
 
-/// A chunk on more nodes comes without them, because each costs a signature.
+/// A chunk on more nodes comes without them, because each costs a lookup and a ticket.
 const MAX_NODES: usize = 8;
 
 pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
@@ -142,9 +142,13 @@ async fn file_access(
     };
     let chunks = places_to_read(&access);
     if let Some(nodes) = optional(describe_nodes(&state, &rights, &context, index, &chunks).await) {
+        // A gateway takes the tickets as proof that its caller may read, even if the nodes do not ask for them.
+        let mut addresses = nodes.iter().flat_map(|node| &node.addresses);
+        if context.scope.identity().is_some() || addresses.any(|address| is_encrypted(address)) {
+            let issuing = issue(&state, &rights, &context, ChunkOperation::Read, chunks);
+            access.tickets = optional(issuing.await).flatten();
+        }
         access.nodes = nodes;
-        let issuing = issue(&state, &rights, &context, ChunkOperation::Read, chunks);
-        access.tickets = optional(issuing.await).flatten();
     }
     Ok(JsonResponse::ok(Some(index), access))
 }
