@@ -20,6 +20,7 @@ mod error;
 mod failure_log;
 mod failures;
 mod files;
+mod hash_tree;
 mod invitation;
 mod issue;
 pub mod joined;
@@ -38,7 +39,8 @@ mod voucher;
 pub use accept::{Acceptor, ServerStream};
 pub use certificates::{Certificates, Expiry, NewFiles};
 pub use chunk_ticket::{
-    ChunkOperation, ChunkTicket, Receipt, TICKET_SIZES_CAPABILITY, TICKETS_CAPABILITY, TicketHead, TicketKey,
+    ChunkOperation, ChunkTicket, Receipt, TICKET_SIZES_CAPABILITY, TICKET_TREES_CAPABILITY,
+    TICKETS_CAPABILITY, TicketChecker, TicketHead, TicketKey, TicketPlace,
 };
 pub use client_files::{ClientFiles, TrustedAuthorities, for_joined_node, is_joined_node, unverified};
 pub use client_info::ClientInfo;

@@ -15,7 +15,8 @@ use zephyrfs_core::{ReadSet, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::joined::{JOINED_CAPABILITY, server_name};
 use zephyrfs_tls::{
-    ChunkOperation, ChunkTicket, TICKET_SIZES_CAPABILITY, TICKETS_CAPABILITY, TicketKey, serial_number,
+    ChunkOperation, ChunkTicket, TICKET_SIZES_CAPABILITY, TICKET_TREES_CAPABILITY, TICKETS_CAPABILITY,
+    TicketKey, TicketPlace, serial_number,
 };
 
 use super::Access;
@@ -167,26 +168,35 @@ impl Access {
         } else {
             self.joining()?.authority.roots.clone()
         };
-        let ticket = |(chunk, node): &(ChunkId, NodeId)| {
-            let is_old = view
-                .nodes
-                .get(node)
-                .is_some_and(|row| !row.capabilities.contains_key(TICKETS_CAPABILITY));
-            if !is_published || is_old && may_use_legacy {
-                return String::new();
-            }
-            key.ticket(
-                &holder,
-                operation,
-                expires_at,
-                (node.as_str(), chunk.as_str()),
-                sizes
+        let gets_ticket = |node: &NodeId| {
+            let is_old = view.nodes.contains_key(node) && !has(node, TICKETS_CAPABILITY);
+            is_published && !(is_old && may_use_legacy)
+        };
+        // Older replicas cannot check a shared signature.
+        let may_share = self.base.has_version(Version::DIRECTORY);
+        let wanted: Vec<_> = places
+            .iter()
+            .filter(|(_, node)| gets_ticket(node))
+            .map(|(chunk, node)| TicketPlace {
+                node: node.as_str(),
+                chunk: chunk.as_str(),
+                size: sizes
                     .get(chunk)
                     .copied()
                     .filter(|_| has(node, TICKET_SIZES_CAPABILITY)),
-            )
-        };
-        let tickets = places.iter().map(ticket).collect();
+                may_share: may_share && has(node, TICKET_TREES_CAPABILITY),
+            })
+            .collect();
+        let mut signed = key.tickets(&holder, operation, expires_at, &wanted).into_iter();
+        let tickets = places
+            .iter()
+            .map(|(_, node)| {
+                gets_ticket(node)
+                    .then(|| signed.next())
+                    .flatten()
+                    .unwrap_or_default()
+            })
+            .collect();
         Ok(At {
             index,
             value: Tickets {

@@ -15,6 +15,7 @@ use zephyrfs_client::agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::{
     ChunkOperation, ChunkTicket, ClientInfo, Failures, Grant, Permission, Subject, TOKEN_PREFIX,
+    TicketChecker,
 };
 
 use crate::args::Access;
@@ -57,6 +58,7 @@ pub(crate) struct Gate {
     node: Arc<Node>,
     /// Recent permissions by a digest of what they apply to.
     permitted: Mutex<HashMap<[u8; 32], Permit>>,
+    tickets: TicketChecker,
     failures: Failures,
 }
 
@@ -66,6 +68,7 @@ impl Gate {
             access,
             node,
             permitted: Mutex::default(),
+            tickets: TicketChecker::default(),
             failures: Failures::at_most(MAX_FAILURES),
         }
     }
@@ -125,7 +128,8 @@ impl Gate {
             .filter(|(at, _)| at.elapsed() < MAX_AGE)
             .cloned();
         if let Some((_, key)) = known {
-            let is_valid = ticket.is_none_or(|ticket| ticket.is_for(&key, &self.node.id(), chunk));
+            let is_valid =
+                ticket.is_none_or(|ticket| self.tickets.is_for(&ticket, &key, &self.node.id(), chunk));
             return if is_valid { Ok(()) } else { Err(Denied::Invalid) };
         }
         // Clients that were known before are not affected by a guesser at their address.

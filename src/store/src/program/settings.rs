@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 
 use zephyrfs_proto::capability;
 use zephyrfs_server::http::ServerOptions;
-use zephyrfs_tls::{Acceptor, Certificates, Port, TICKET_SIZES_CAPABILITY, TICKETS_CAPABILITY};
+use zephyrfs_tls::{
+    Acceptor, Certificates, Port, TICKET_SIZES_CAPABILITY, TICKET_TREES_CAPABILITY, TICKETS_CAPABILITY,
+};
 
 use crate::args::Args;
 use crate::{Limits, Settings};
@@ -82,6 +84,7 @@ fn capabilities(args: &Args) -> HashMap<String, String> {
         (capability::FOLLOWS, Some("1".to_owned())),
         (TICKETS_CAPABILITY, Some("1".to_owned())),
         (TICKET_SIZES_CAPABILITY, Some("1".to_owned())),
+        (TICKET_TREES_CAPABILITY, Some("1".to_owned())),
     ];
     let named = domains
         .into_iter()
