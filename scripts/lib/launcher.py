@@ -45,7 +45,7 @@ class Launcher:
         with (self.root / f"{program}.log").open("ab") as log:
             process = subprocess.Popen(command, cwd=self.root, env=self.environment, stdout=log, stderr=log)
         self.stack.enter_context(process)
-        self.stack.callback(process.kill)
+        self.stack.callback(process.terminate if os.environ.get("BENCH_LETS_PROGRAMS_EXIT") else process.kill)
         if self.cgroup and program == "coordinator":
             (self.cgroup / "cgroup.procs").write_text(str(process.pid))
         if ready:
