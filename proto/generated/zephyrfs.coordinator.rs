@@ -2259,6 +2259,16 @@ pub struct UploadLimits {
     #[serde(default)]
     #[schema(required)]
     pub takes_vouchers: bool,
+    /// The policy of the file makes it public, unless it is encrypted.
+    #[prost(bool, tag = "12")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_public: bool,
+    /// It does that even then.
+    #[prost(bool, tag = "13")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_public_if_encrypted: bool,
 }
 /// The quota of a file.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3045,6 +3055,15 @@ pub struct SetPolicyRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub encryption: ::core::option::Option<::prost::alloc::string::String>,
+    /// `on` lets everybody read the current files that are not encrypted, `including-encrypted` the others too, and `off` none. The
+    /// first two need a prefix that ends with a slash. Empty clears the setting.
+    #[prost(string, optional, tag = "8")]
+    #[serde(default)]
+    pub public: ::core::option::Option<::prost::alloc::string::String>,
+    /// `expire_after` comes from a lifecycle rule of S3. Gateways change only such an expiry.
+    #[prost(bool, tag = "9")]
+    #[serde(default)]
+    pub is_lifecycle_rule: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovePolicyRequest {
@@ -3177,6 +3196,16 @@ pub struct FilePolicy {
     #[serde(default)]
     #[schema(required)]
     pub encryption: ::prost::alloc::string::String,
+    /// `on`, `including-encrypted` or `off`. Empty if it is not set.
+    #[prost(string, tag = "10")]
+    #[serde(default)]
+    #[schema(required)]
+    pub public: ::prost::alloc::string::String,
+    /// `expire_after` comes from a lifecycle rule of S3.
+    #[prost(bool, tag = "11")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_lifecycle_rule: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LearnClusterRequest {}

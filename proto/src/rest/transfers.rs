@@ -75,6 +75,13 @@ pub struct FileAccess {
     pub tickets: Option<ChunkTickets>,
 }
 
+/// The web pages that may use a bucket through a gateway.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CorsRules {
+    /// As a gateway has stored them. Empty if the bucket has none, or does not exist.
+    pub rules: String,
+}
+
 /// Tickets that come with another response.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ChunkTickets {

@@ -66,6 +66,11 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
         ServiceError::Rejected { rejection, .. } | ServiceError::NoRoom { rejection, .. } => {
             rejected(rejection)
         }
+        ServiceError::TooManyOpenParts { .. } => failure(
+            Code::ResourceExhausted,
+            StatusCode::INSUFFICIENT_STORAGE,
+            "quota exceeded",
+        ),
         ServiceError::Unavailable { .. } => {
             retryable(Code::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "unavailable")
         }

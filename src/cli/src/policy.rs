@@ -49,6 +49,9 @@ pub(crate) enum PolicyAction {
         /// Refuse new files that their client has not encrypted
         #[arg(long, value_parser = ["required", "optional", DEFAULT], group = "settings")]
         encryption: Option<String>,
+        /// Let everybody read the current files of this folder through gateways, but not list them; `on` leaves out encrypted files
+        #[arg(long, value_parser = ["on", "including-encrypted", "off", DEFAULT], group = "settings")]
+        public: Option<String>,
         /// Maximum size of the files, without their copies and deleted versions
         #[arg(long, value_name = "SIZE", value_parser = quota, group = "settings")]
         quota: Option<i64>,
@@ -127,6 +130,7 @@ impl PolicyAction {
                 keep_deleted,
                 expire_after,
                 encryption,
+                public,
                 quota,
             } => {
                 if !prefix.is_empty() && !prefix.ends_with('/') {
@@ -141,6 +145,9 @@ impl PolicyAction {
                 if encryption.is_some() {
                     session.require_version(15, "--encryption").await?;
                 }
+                if public.is_some() {
+                    session.require_version(16, "--public").await?;
+                }
                 let encryption = encryption.map(|rule| rule.replace(DEFAULT, ""));
                 let body = SetPolicyRequest {
                     prefix,
@@ -148,6 +155,8 @@ impl PolicyAction {
                     keep_deleted,
                     expire_after,
                     encryption,
+                    public: public.map(|value| value.replace(DEFAULT, "")),
+                    is_lifecycle_rule: false,
                     quota,
                     dry_run,
                 };
@@ -227,6 +236,7 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
         ("STATE", Align::Left),
         ("EXPIRE AFTER", Align::Right),
         ("ENCRYPTION", Align::Left),
+        ("PUBLIC", Align::Left),
     ];
     let state = |policy: &FilePolicy| match policy.quota {
         _ if policy.is_pending => "being applied",
@@ -254,8 +264,10 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
             display::size(policy.used_bytes),
             policy.files.to_string(),
             state(&policy).to_owned(),
-            display::duration_text(&policy.expire_after),
+            display::duration_text(&policy.expire_after)
+                + if policy.is_lifecycle_rule { " (S3)" } else { "" },
             display::text(&policy.encryption),
+            display::text(&policy.public),
         ]
     };
     table::rows(&header, policies.into_iter().map(row))

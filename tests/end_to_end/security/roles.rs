@@ -130,6 +130,9 @@ async fn every_route_is_open_only_for_its_roles() {
                 let expected = match identity {
                     // A relay has no credentials. It must show the pass of a node instead.
                     _ if id == "check_relay_pass" => Some(400),
+                    // No folder is public, and credentials make no difference.
+                    _ if id == "get_public_file" => Some(403),
+                    _ if id == "get_cors_rules" => Some(200),
                     None => Some(401),
                     Some(name) if !permitted(&rpc_name(id)).contains(&name) => Some(403),
                     // The chunk in the path belongs to none of its files.

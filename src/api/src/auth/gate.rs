@@ -198,7 +198,11 @@ impl Gate {
         headers: &HeaderMap,
         token: Option<CheckedToken>,
     ) -> Result<Admitted, Denied> {
-        let identity = identify(client, token);
+        let identity = if operation.is_anonymous() {
+            Err(Denied::Unknown)
+        } else {
+            identify(client, token)
+        };
         let reach = match &identity {
             _ if operation.permission.is_nothing() || self.0.mode == AuthMode::Off => Ok(Reach::All),
             Ok(identity) => identity

@@ -24,6 +24,10 @@ static OPERATIONS: &[Operation] = &[
     operation("Directory", Nothing),
     // A relay has no credentials either. It shows the pass of a node.
     operation("CheckRelayPass", Nothing),
+    // The policy of the file decides.
+    operation("GetPublicFile", Nothing),
+    // Browsers ask for them without credentials.
+    operation("GetCorsRules", Nothing),
 
     operation("GetActiveNodes", Read),
     operation("GetFileInfo", Read),
@@ -142,6 +146,11 @@ impl Operation {
     /// Returns true if each call is written to the audit log.
     pub(super) fn is_administrative(self) -> bool {
         matches!(self.permission, Operate | ControlNode | Join) || self.name == "UnregisterNode"
+    }
+
+    /// Returns true if the result of a call must not depend on its credentials.
+    pub(super) fn is_anonymous(self) -> bool {
+        self.name == "GetPublicFile"
     }
 
     /// Returns true if a call can last much longer than a token.

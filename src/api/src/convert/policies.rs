@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use zephyrfs_core::row::Publicity;
 use zephyrfs_core::units::Millis;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
@@ -80,6 +81,8 @@ fields!(policy: PolicyDetails => {
     keep_deleted: policy.settings.keep_deleted.map(to_text),
     expire_after: policy.settings.expire_after.map(to_text),
     encryption: policy.settings.requires_encryption.map(|is_required| if is_required { "required" } else { "optional" }),
+    public: policy.settings.public.map(Publicity::as_str),
+    is_lifecycle_rule: policy.settings.is_lifecycle_rule,
     quota: policy.settings.quota,
     files: policy.usage.0,
     used_bytes: policy.usage.1,
@@ -96,6 +99,8 @@ pub(crate) const fn policy_removal(prefix: String, dry_run: bool) -> wire::SetPo
         quota: Some(0),
         encryption: Some(String::new()),
         expire_after: Some(String::new()),
+        public: Some(String::new()),
+        is_lifecycle_rule: false,
         dry_run,
     }
 }

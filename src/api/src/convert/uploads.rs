@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use zephyrfs_core::row::Publicity;
 use zephyrfs_core::row::{Attributes, Fate, FileKind};
 use zephyrfs_core::{FileOutcome, UploadTargets};
 use zephyrfs_proto::coordinator as wire;
@@ -104,6 +105,8 @@ impl Convert<FileResults<FileOutcome>> for wire::CommitUploadsResponse {
 fields!(limits: UploadLimits => {
     max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length, can_compose, requires_encryption, quota,
     can_keep_attributes, takes_vouchers,
+    is_public: limits.public != Publicity::Off,
+    is_public_if_encrypted: limits.public == Publicity::IncludingEncrypted,
     timeout_seconds: limits.timeout.as_secs(),
 } for wire::UploadLimits);
 

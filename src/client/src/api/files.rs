@@ -7,7 +7,7 @@ use zephyrfs_proto::coordinator::{
     IssueTicketsResponse, ListFolderResponse, PurgeVersionsRequest, PurgeVersionsResponse,
     RestoreFileRequest, RestoreFileResponse,
 };
-use zephyrfs_proto::rest::{ChunkDetails, FileAccess, GetFileInfoResponse, List, Success};
+use zephyrfs_proto::rest::{ChunkDetails, CorsRules, FileAccess, GetFileInfoResponse, List, Success};
 
 use super::{Api, ApiCall, ApiError, Pages};
 use crate::{Moment, Request, RetrySafety};
@@ -71,6 +71,20 @@ impl Api {
     /// Like [`Self::file_info`], with the nodes and tickets for the first chunk. Releases before 0.19 lack this route.
     pub(crate) fn file_access<'r>(&self, id: &'r str) -> ApiCall<'r, FileAccess> {
         ApiCall::long(self, Request::get(["files", id, "access"]))
+    }
+
+    /// Returns a file that its policy makes public, with the nodes and tickets for its first chunk, or only for the given one.
+    pub fn public_file<'r>(&self, id: &'r str, chunk_id: Option<&str>) -> ApiCall<'r, FileAccess> {
+        let request = Request::get(["public-files", id]);
+        match chunk_id {
+            Some(chunk_id) => ApiCall::long(self, request.query("chunk_id", chunk_id.to_owned())),
+            None => ApiCall::long(self, request),
+        }
+    }
+
+    /// Returns the CORS rules of a bucket.
+    pub fn cors_rules<'r>(&self, bucket: &'r str) -> ApiCall<'r, CorsRules> {
+        self.call(Request::get(["cors-rules", bucket]))
     }
 
     /// Returns a file without its chunks; `None` if it does not exist. This uses the route of [`Self::folder`].

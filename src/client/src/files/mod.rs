@@ -18,6 +18,7 @@ mod names;
 mod node_list;
 #[doc(hidden)]
 pub mod proxy;
+mod public;
 mod put;
 mod report;
 mod restore;

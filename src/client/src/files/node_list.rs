@@ -104,16 +104,13 @@ impl Transfer {
         }
     }
 
-    /// Like [`Self::nodes`], but the list may have only the nodes with these ids.
-    pub(super) async fn nodes_with(&self, ids: &[String]) -> Result<Arc<NodeList>, ApiError> {
+    /// Returns the nodes that have come with the lookup of a file, if they include these ids and no better list is known.
+    pub(super) fn kept_nodes(&self, ids: &[String]) -> Option<Arc<NodeList>> {
         let has_complete_list = self.node_list.try_lock().is_ok_and(|list| list.is_some());
-        if let Some(list) = self.some_nodes.get()
-            && !has_complete_list
-            && ids.iter().all(|id| list.find(id).is_some())
-        {
-            return Ok(Arc::clone(list));
-        }
-        self.nodes().await
+        let list = self.some_nodes.get().filter(|_| !has_complete_list)?;
+        ids.iter()
+            .all(|id| list.find(id).is_some())
+            .then(|| Arc::clone(list))
     }
 
     /// Returns the storage nodes. The list may be as old as the transfer.

@@ -45,6 +45,8 @@ pub(super) struct Proxied {
     pub(super) node_list: Arc<Mutex<Option<Arc<NodeList>>>>,
     pub(super) suspects: Arc<Suspects>,
     pub(super) has_token: bool,
+    /// The caller reads only what is public.
+    pub(super) is_public: bool,
 }
 
 /// Connections without credentials, which all callers share.
@@ -128,6 +130,15 @@ impl Proxy {
 }
 
 impl Caller {
+    /// Limits a caller to public files. It can then only [look them up](Self::look_up_to_read) and [read](Self::read) them.
+    #[must_use]
+    pub fn only_public(mut self) -> Self {
+        if let Some(proxied) = &mut self.files.proxied {
+            proxied.is_public = true;
+        }
+        self
+    }
+
     /// Returns a client of the coordinator with the rights of this caller.
     pub fn api(&self) -> Api {
         self.files.api()

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use zephyrfs_proto::coordinator::GetFileInfoResponse;
-use zephyrfs_proto::rest::{ChunkTickets, NodeRecord};
+use zephyrfs_proto::rest::{ChunkTickets, FileAccess, NodeRecord};
 use zephyrfs_tls::ChunkOperation;
 
 use super::transfer::Transfer;
@@ -53,19 +53,13 @@ impl Transfer {
         &self,
         id: &str,
     ) -> Result<(GetFileInfoResponse, FirstChunk), ApiError> {
+        if self.is_public() {
+            return self.look_up_public(id).await;
+        }
         let Some(access) = self.try_shortcut(self.api.file_access(id)).await? else {
             return Ok((self.api.file_info(id).await?, FirstChunk::default()));
         };
-        let found = GetFileInfoResponse {
-            success: access.success,
-            message: access.message,
-            file_info: access.file_info,
-        };
-        let first_chunk = FirstChunk {
-            nodes: access.nodes,
-            tickets: access.tickets,
-        };
-        Ok((found, first_chunk))
+        Ok(split_access(access))
     }
 
     /// Lets the read of a chunk begin without further requests to the coordinator.
@@ -73,6 +67,19 @@ impl Transfer {
         self.keep_some_nodes(nodes);
         self.keep_tickets(ChunkOperation::Read, tickets);
     }
+}
+
+pub(super) fn split_access(access: FileAccess) -> (GetFileInfoResponse, FirstChunk) {
+    let found = GetFileInfoResponse {
+        success: access.success,
+        message: access.message,
+        file_info: access.file_info,
+    };
+    let first_chunk = FirstChunk {
+        nodes: access.nodes,
+        tickets: access.tickets,
+    };
+    (found, first_chunk)
 }
 
 /// Returns true if the long way would end with the same error.

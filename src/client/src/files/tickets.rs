@@ -127,7 +127,7 @@ impl Transfer {
                 .files
                 .proxied
                 .as_ref()
-                .is_some_and(|proxied| proxied.has_token);
+                .is_some_and(|proxied| proxied.has_token || proxied.is_public);
         let protected = addresses
             .iter()
             .filter(|(_, address)| needs_permission || NodeClient::is_encrypted(address));
@@ -142,6 +142,8 @@ impl Transfer {
             Vec::new()
         } else if let Some(kept) = self.kept_tickets.take(operation, &places, &self.files.nodes) {
             kept?
+        } else if self.is_public() {
+            self.public_tickets(&places).await?
         } else {
             self.issue_with_others(operation, &places).await?
         };

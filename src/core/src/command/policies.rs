@@ -9,7 +9,7 @@ use crate::id::{FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::retention::{Retention, forget};
-use crate::row::{Policies, PolicyRow, PolicySettings};
+use crate::row::{Policies, PolicyRow, PolicySettings, Publicity};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
@@ -33,6 +33,12 @@ pub struct ChangePolicy {
     /// See [`PolicySettings::requires_encryption`].
     #[serde(default, rename = "requires_encryption@15")]
     pub requires_encryption: Option<Option<bool>>,
+    /// See [`PolicySettings::public`].
+    #[serde(default, rename = "public@16")]
+    pub public: Option<Option<Publicity>>,
+    /// The new expiry comes from a lifecycle rule.
+    #[serde(default, rename = "is_lifecycle_rule@16")]
+    pub is_lifecycle_rule: bool,
 }
 
 impl ChangePolicy {
@@ -58,6 +64,10 @@ impl ChangePolicy {
             quota: self.quota.unwrap_or(old.quota),
             expire_after: self.expire_after.unwrap_or(old.expire_after),
             requires_encryption: self.requires_encryption.unwrap_or(old.requires_encryption),
+            public: self.public.unwrap_or(old.public),
+            is_lifecycle_rule: self.expire_after.map_or(old.is_lifecycle_rule, |new| {
+                new.is_some() && self.is_lifecycle_rule
+            }),
         };
         if row.is_removed() && known.is_none_or(PolicyRow::is_removed) {
             let prefix = self.prefix.clone();

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 /// The value in which S3 clients keep the time of the last modification.
 const MODIFIED: &str = "mtime";
 
+/// Settings of S3 that are written apart from the content: the tags of an object, and the rules of a bucket.
+const SETTINGS: [&str; 3] = [Metadata::TAGS, Metadata::CORS_RULES, "s3.lifecycle"];
+
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
 /// What an author says about the content of a file.
@@ -25,13 +28,17 @@ enum Group {
     Computed,
     /// Headers such as `Cache-Control`.
     Headers,
+    /// The one of [`SETTINGS`] at this position.
+    Setting(usize),
     /// All others.
     User,
 }
 
 impl Group {
     fn of(name: &str) -> Self {
-        if name == "digests" || name.starts_with("s3.") {
+        if let Some(position) = SETTINGS.iter().position(|setting| *setting == name) {
+            Self::Setting(position)
+        } else if name == "digests" || name.starts_with("s3.") {
             Self::Computed
         } else if name.starts_with("http.") {
             Self::Headers
@@ -42,6 +49,12 @@ impl Group {
 }
 
 impl Metadata {
+    /// The tags of an object. They stay private even if the object is public.
+    pub const TAGS: &'static str = "s3.tags";
+
+    /// The value of a bucket's entry that everybody may read, because browsers ask for it without credentials.
+    pub const CORS_RULES: &'static str = "s3.cors";
+
     /// Returns the values that the author has chosen, without those that a gateway has computed.
     pub fn chosen_values(&self) -> impl Iterator<Item = (&String, &String)> {
         self.values

@@ -46,7 +46,7 @@ pub use knowledge::{KeptBackup, Knowledge};
 pub use metadata::Metadata;
 pub use node::{DesiredState, NodeRow, ObservedState};
 pub use packed_chunk::PackedChunk;
-pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings, Reprieve};
+pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings, Publicity, Reprieve};
 pub use reach::{Cause, Complaint, Reach, Sighting};
 pub use release::ReleaseRow;
 pub use request::{Fingerprint, RequestRow};

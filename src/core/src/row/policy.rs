@@ -26,6 +26,53 @@ pub struct PolicySettings {
     /// New content must be encrypted by its client.
     #[serde(default, rename = "requires_encryption@15")]
     pub requires_encryption: Option<bool>,
+    /// The current files that can be read without credentials.
+    #[serde(default, rename = "public@16")]
+    pub public: Option<Publicity>,
+    /// [`Self::expire_after`] comes from a lifecycle rule of S3.
+    #[serde(default, rename = "is_lifecycle_rule@16")]
+    pub is_lifecycle_rule: bool,
+}
+
+/// The files that everybody may read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename = "Publicity@16")]
+pub enum Publicity {
+    /// None.
+    #[default]
+    Off,
+    /// Those that are not encrypted.
+    On,
+    /// Also encrypted ones, which a gateway with the key decrypts for everybody.
+    IncludingEncrypted,
+}
+
+impl Publicity {
+    /// Returns the value with this name.
+    pub fn named(name: &str) -> Option<Self> {
+        [Self::Off, Self::On, Self::IncludingEncrypted]
+            .into_iter()
+            .find(|value| value.as_str() == name)
+    }
+
+    /// Returns its name in the API.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::On => "on",
+            Self::IncludingEncrypted => "including-encrypted",
+        }
+    }
+
+    /// Returns true if everybody may read this file. An author who has only named its chunks could publish those of others.
+    pub fn covers(self, row: &FileRow) -> bool {
+        let is_permitted = match self {
+            Self::Off => false,
+            Self::On => !is_encrypted(row.hash.as_str()),
+            Self::IncludingEncrypted => true,
+        };
+        is_permitted && *row.kind() == FileKind::Regular && !row.provenance.is_unproven
+    }
 }
 
 /// A policy. One without settings was removed, and stays until its files and their history follow the other policies.
@@ -229,6 +276,14 @@ impl Policies {
             .of(file)
             .find_map(|(prefix, row)| Some((prefix, row.settings.requires_encryption?)))?;
         is_required.then_some(prefix)
+    }
+
+    /// Returns what the policies make public under an id. Uploads and earlier versions never are.
+    pub fn publicity(&self, file: &FileId) -> Publicity {
+        let mut policies = self.of(file).filter(|_| file.is_current());
+        policies
+            .find_map(|(_, row)| row.settings.public)
+            .unwrap_or_default()
     }
 
     /// Checks that a file may get this content.

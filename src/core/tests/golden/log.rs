@@ -217,6 +217,8 @@ golden!(commands, "command", Command {
         quota: None,
         expire_after: None,
         requires_encryption: None,
+        public: None,
+        is_lifecycle_rule: false,
     }),
     Command::ApplyPolicies(_) => Command::ApplyPolicies(ApplyPolicies {
         files: vec![file_id()],

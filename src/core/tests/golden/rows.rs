@@ -297,6 +297,15 @@ golden!(expiring_policies, "expiring_policy", PolicyRow {
     },
 });
 
+golden!(public_policies, "policy_settings_16", PolicySettings {
+    PolicySettings { .. } => PolicySettings {
+        expire_after: Some(Millis::new(1)),
+        public: Some(zephyrfs_core::row::Publicity::IncludingEncrypted),
+        is_lifecycle_rule: true,
+        ..PolicySettings::default()
+    },
+});
+
 golden!(measured_chunks, "measured_chunk", ChunkRow {
     ChunkRow { .. } => ChunkRow {
         hash: "h".into(),

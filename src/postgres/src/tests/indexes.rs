@@ -189,6 +189,8 @@ async fn statements_read_few_rows_of_large_tables() {
         keep_deleted: None,
         expire_after: None,
         requires_encryption: None,
+        public: None,
+        is_lifecycle_rule: false,
         quota: Some(None),
     };
     engine

@@ -5,7 +5,7 @@
 use zephyrfs_core::Rejection;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::Shortfall;
-use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_core::units::{AppliedIndex, ByteSize};
 
 /// An invalid value in a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -91,6 +91,19 @@ pub enum ServiceError {
         has_full_nodes: bool,
         /// Index of the state in which it was rejected.
         index: AppliedIndex,
+    },
+    /// The open multipart uploads below a quota would be larger than it.
+    #[error(
+        "open multipart uploads hold {held} below {prefix:?}, and together they may not exceed its quota of {quota}; complete or \
+         abort some, or raise the quota"
+    )]
+    TooManyOpenParts {
+        /// Prefix of the policy.
+        prefix: String,
+        /// Size of their parts.
+        held: ByteSize,
+        /// Its quota.
+        quota: ByteSize,
     },
     /// There is no leader, or the replica is not ready. Nothing was changed, so the request can be retried at once.
     #[error("{reason}")]
@@ -215,6 +228,7 @@ impl ServiceError {
             Self::ForeignNode { .. }
             | Self::Forbidden { .. }
             | Self::NoReceipt { .. }
+            | Self::TooManyOpenParts { .. }
             | Self::Invalid(_)
             | Self::TooLarge(_)
             | Self::UnknownOperation { .. }

@@ -25,6 +25,18 @@ pub struct RequestContext {
     pub process: Option<Box<NodeProcess>>,
 }
 
+impl RequestContext {
+    /// Returns the context for a further read of this request. Its last step has seen `index`, so the state of this replica
+    /// suffices from there on.
+    #[must_use]
+    pub fn following(&self, index: AppliedIndex) -> Self {
+        Self {
+            freshness: super::local_at(index),
+            ..self.clone()
+        }
+    }
+}
+
 /// Requested page of a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PageQuery {

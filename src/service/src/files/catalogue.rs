@@ -3,7 +3,7 @@
 use zephyrfs_core::command::{DeleteFile, DeleteFileIf};
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
-use zephyrfs_core::row::{Fate, FileKind, FileRow};
+use zephyrfs_core::row::{Fate, FileChunk, FileKind, FileRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 
@@ -90,7 +90,7 @@ impl Files {
             return Err(ServiceError::Rejected { rejection, index });
         };
         let value = FileDetails {
-            chunks: chunks_of(&id, file, &view)?,
+            chunks: chunks_of(&id, file, file.chunks.iter(), &view)?,
             last_accessed: file.created_at,
             file: file.clone(),
             id: id.public(),
@@ -235,10 +235,14 @@ impl Files {
     }
 }
 
-/// Returns the chunks of a file with their nodes.
-fn chunks_of(id: &FileId, file: &FileRow, view: &View) -> Result<Vec<FileChunkDetails>, ServiceError> {
-    file.chunks
-        .iter()
+/// Returns these chunks of a file with their nodes.
+pub(super) fn chunks_of<'f>(
+    id: &FileId,
+    file: &FileRow,
+    entries: impl Iterator<Item = &'f FileChunk>,
+    view: &View,
+) -> Result<Vec<FileChunkDetails>, ServiceError> {
+    entries
         .map(|entry| {
             let chunk = view.chunks.get(&entry.id).ok_or_else(|| {
                 inconsistent_state(&format!(

@@ -43,6 +43,7 @@ impl Files {
         if command.sources.len() > 1 {
             self.bound(&mut command.sources, &context).await?;
         }
+        self.admit_part(&command, &context).await?;
         let _turn = self.turns.take(0, &context).await?;
         if is_dry_run {
             return outcome_of(

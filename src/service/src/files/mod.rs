@@ -9,8 +9,10 @@ mod folders;
 mod history;
 mod jobs;
 mod no_room;
+mod open_parts;
 mod owner;
 mod policies;
+mod public;
 mod purge;
 mod registration;
 mod request;
@@ -47,6 +49,7 @@ pub struct Files {
     nodes: Arc<Nodes>,
     file_slots: FileSlots,
     turns: turns::Turns,
+    open_parts: open_parts::OpenParts,
 }
 
 impl Files {
@@ -62,6 +65,7 @@ impl Files {
             placement: Arc::clone(placement),
             nodes: Arc::clone(nodes),
             turns: turns::Turns::default(),
+            open_parts: open_parts::OpenParts::default(),
             file_slots: FileSlots::new(base.limits.max_pending_writes),
         })
     }

@@ -9,7 +9,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::repair::NodeLookup as _;
-use zephyrfs_core::row::{Attributes, FileKind, Metadata};
+use zephyrfs_core::row::{Attributes, FileKind, Metadata, Publicity};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets, View};
 use zephyrfs_proto::coordinator as wire;
@@ -44,6 +44,8 @@ pub struct UploadLimits {
     pub takes_vouchers: bool,
     /// The policy of the file requires encryption.
     pub requires_encryption: bool,
+    /// What its policy makes public.
+    pub public: Publicity,
     /// Quota of the file.
     pub quota: Option<wire::FileQuota>,
 }
@@ -92,6 +94,10 @@ impl Files {
         let value = UploadLimits {
             max_file_size: ByteSize::new(self.base.limits.max_file_size.min(room)),
             quota,
+            public: file
+                .as_ref()
+                .map(|file| view.policies.publicity(file))
+                .unwrap_or_default(),
             requires_encryption: file.is_some_and(|file| view.policies.encryption_of(&file).is_some()),
             max_chunk_size: ByteSize::new(self.base.limits.max_chunk_size),
             max_chunks: self.base.limits.max_chunks_per_file,

@@ -252,6 +252,8 @@ fn change_policy() -> impl Strategy<Value = Action> {
             prefix,
             copies,
             requires_encryption: None,
+            public: None,
+            is_lifecycle_rule: false,
             expire_after,
             keep_deleted,
             quota,

@@ -6,7 +6,7 @@ use axum::extract::FromRequestParts;
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_service::{Consistency, Freshness, RequestContext};
+use zephyrfs_service::RequestContext;
 use zephyrfs_tls::ClientInfo;
 
 use crate::auth::{Gate, Operation};
@@ -48,11 +48,7 @@ impl Rights {
             .gate
             .admit(Operation::of_rpc(rpc), client, &self.headers, token)
             .map_err(|denied| denial(&denied))?;
-        let freshness = seen.map_or(request.freshness, |index| Freshness {
-            consistency: Consistency::Local,
-            at_least: Some(index),
-            max_staleness: None,
-        });
+        let freshness = seen.map_or(request.freshness, |index| request.following(index).freshness);
         Ok(RequestContext {
             freshness,
             deadline: request.deadline,

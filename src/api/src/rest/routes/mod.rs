@@ -15,6 +15,7 @@ pub(super) mod network;
 pub(super) mod node_states;
 pub(super) mod nodes;
 pub(super) mod policies;
+pub(super) mod public;
 pub(super) mod repair;
 pub(super) mod tasks;
 pub(super) mod tokens;

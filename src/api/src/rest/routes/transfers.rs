@@ -4,7 +4,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_core::row::route::is_encrypted;
-use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_proto::coordinator::{
     BeginUploadsResponse, ChunkOnNode, GetFileInfoResponse, IssueTicketsRequest, IssueTicketsResponse,
 };
@@ -84,8 +83,7 @@ async fn begin_checked(
     let begun = BeginUploadsResponse::convert(results);
     if let Some(chunk_id) = first_chunk {
         let chunks = places_to_write(&begun, &file_id, &chunk_id);
-        let issuing = issue(&state, &rights, &context, ChunkOperation::Write, chunks);
-        response.tickets = optional(issuing.await).flatten();
+        response.tickets = additional_tickets(&state, &rights, &context, ChunkOperation::Write, chunks).await;
     }
     response.begun = Some(begun);
     Ok(JsonResponse::ok(index, response))
@@ -141,19 +139,22 @@ async fn file_access(
         ..FileAccess::default()
     };
     let chunks = places_to_read(&access);
-    if let Some(nodes) = optional(describe_nodes(&state, &rights, &context, index, &chunks).await) {
+    if (1..=MAX_NODES).contains(&chunks.len())
+        && let Some(listing) = optional(rights.for_read("ListNodes", Some(index), &context).await)
+        && let Some(nodes) = optional(describe_nodes(&state, &listing, &chunks).await)
+    {
         // A gateway takes the tickets as proof that its caller may read, even if the nodes do not ask for them.
         let mut addresses = nodes.iter().flat_map(|node| &node.addresses);
         if context.scope.identity().is_some() || addresses.any(|address| is_encrypted(address)) {
-            let issuing = issue(&state, &rights, &context, ChunkOperation::Read, chunks);
-            access.tickets = optional(issuing.await).flatten();
+            access.tickets =
+                additional_tickets(&state, &rights, &context, ChunkOperation::Read, chunks).await;
         }
         access.nodes = nodes;
     }
     Ok(JsonResponse::ok(Some(index), access))
 }
 
-fn places_to_read(access: &FileAccess) -> Vec<ChunkOnNode> {
+pub(super) fn places_to_read(access: &FileAccess) -> Vec<ChunkOnNode> {
     let Some(file) = &access.file_info else {
         return Vec::new();
     };
@@ -169,45 +170,50 @@ fn places_to_read(access: &FileAccess) -> Vec<ChunkOnNode> {
     chunk.stored_at_nodes.iter().map(place).collect()
 }
 
-async fn describe_nodes(
+pub(super) async fn describe_nodes(
     state: &RestState,
-    rights: &Rights,
-    request: &RequestContext,
-    seen: AppliedIndex,
+    context: &RequestContext,
     places: &[ChunkOnNode],
 ) -> Result<Vec<NodeRecord>, ApiError> {
     let mut records = Vec::new();
-    if (1..=MAX_NODES).contains(&places.len()) {
-        let context = rights.for_read("ListNodes", Some(seen), request).await?;
-        for place in places {
-            let node = state.service.nodes.node(place.node_id.clone(), context.clone());
-            records.push(listed_record(node.await?.value, &context.scope));
-        }
+    for place in places {
+        let node = state.service.nodes.node(place.node_id.clone(), context.clone());
+        records.push(listed_record(node.await?.value, &context.scope));
     }
     Ok(records)
 }
 
-async fn issue(
+pub(super) async fn issue(
     state: &RestState,
-    rights: &Rights,
-    request: &RequestContext,
+    context: RequestContext,
     operation: ChunkOperation,
     chunks: Vec<ChunkOnNode>,
-) -> Result<Option<ChunkTickets>, ApiError> {
-    if !(1..=MAX_NODES).contains(&chunks.len()) {
-        return Ok(None);
-    }
-    let context = rights.for_read("IssueTickets", None, request).await?;
+) -> Result<ChunkTickets, ApiError> {
     let wanted = IssueTicketsRequest {
         operation: operation.as_str().to_owned(),
         chunks: chunks.clone(),
         ..IssueTicketsRequest::default()
     };
     let issued = state.service.access.issue_tickets(wanted, context).await?;
-    Ok(Some(ChunkTickets {
+    Ok(ChunkTickets {
         chunks,
         issued: IssueTicketsResponse::convert(issued.value),
-    }))
+    })
+}
+
+/// Returns the tickets that come with another response, if the caller may have them.
+async fn additional_tickets(
+    state: &RestState,
+    rights: &Rights,
+    request: &RequestContext,
+    operation: ChunkOperation,
+    chunks: Vec<ChunkOnNode>,
+) -> Option<ChunkTickets> {
+    if !(1..=MAX_NODES).contains(&chunks.len()) {
+        return None;
+    }
+    let context = optional(rights.for_read("IssueTickets", None, request).await)?;
+    optional(issue(state, context, operation, chunks).await)
 }
 
 /// A client that lacks an addition asks its own route for it, and gets the error there.

@@ -1,6 +1,7 @@
 //! Gets one chunk from any node that has it: chooses the copy, and tries others if that fails.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -71,13 +72,9 @@ impl Reader {
         let mut may_move = true;
         let mut failures = Failures::default();
         let mut backoff = Backoff::default();
-        let mut nodes = self.transfer.nodes_with(&chunk.holders).await?;
         let mut holders = chunk.holders.clone();
         for attempt in 1.. {
-            if attempt > 1 {
-                nodes = self.transfer.current_nodes().await?;
-                holders = self.current_holders(chunk).await?.unwrap_or(holders);
-            }
+            let nodes = self.locate(chunk, &mut holders, attempt > 1).await?;
             let mut candidates = self.rank_copies(&nodes, &holders, chunk, attempt == ATTEMPTS);
             while let Some(first) = candidates.front() {
                 let part = receiver.next_part(chunk, || self.is_slow(first, chunk));
@@ -152,6 +149,32 @@ impl Reader {
             failures: reasons.into_values().collect(),
         };
         Err(error.into())
+    }
+
+    /// Returns the nodes to choose from. For a retry, they and the `holders` of the chunk are looked up again.
+    async fn locate(
+        &self,
+        chunk: &StoredChunk,
+        holders: &mut Vec<String>,
+        is_retry: bool,
+    ) -> Result<Arc<NodeList>, DetailedError> {
+        let transfer = &self.transfer;
+        if !is_retry && let Some(nodes) = transfer.kept_nodes(holders) {
+            return Ok(nodes);
+        }
+        if transfer.is_public() {
+            let (nodes, current) = transfer.public_holders(&chunk.file_id, &chunk.id).await?;
+            *holders = current;
+            return Ok(nodes);
+        }
+        if !is_retry {
+            return Ok(transfer.nodes().await?);
+        }
+        let nodes = transfer.current_nodes().await?;
+        if let Some(current) = self.current_holders(chunk).await? {
+            *holders = current;
+        }
+        Ok(nodes)
     }
 
     /// Returns `None` if the coordinator does not tell. The nodes may have the chunk nevertheless.
@@ -359,7 +382,7 @@ impl Reader {
 
     /// Fails if the file no longer has the chunk, which explains why that cannot be read.
     async fn check_current(&self, chunk: &StoredChunk) -> Result<(), TransferError> {
-        if self.owner != ChunkOwner::CurrentFile {
+        if self.owner != ChunkOwner::CurrentFile || self.transfer.is_public() {
             return Ok(());
         }
         // Without an answer, the caller's own error stands.

@@ -31,6 +31,8 @@ pub(super) const LIMITS: UploadLimits = UploadLimits {
     can_keep_attributes: false,
     takes_vouchers: false,
     requires_encryption: false,
+    is_public: false,
+    is_public_if_encrypted: false,
     quota: None,
     max_file_id_length: i64::MAX,
     timeout_seconds: u32::MAX as i64,

@@ -15,7 +15,11 @@ const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 /// The longest expiry that a policy can have. It stands for "never", because a policy cannot switch off an inherited expiry.
 const NEVER: u64 = 36_500 * DAY_MILLIS;
 
-/// A setting of a policy. Its value is a number: milliseconds, copies, bytes, or 1 for required encryption.
+/// The values of the setting `public`, from the weakest protection to the strongest.
+const PUBLIC: [&str; 3] = ["including-encrypted", "on", "off"];
+const PRIVATE: u64 = 2;
+
+/// A setting of a policy. Its value is a number: milliseconds, copies, bytes, 1 for required encryption, or a position in [`PUBLIC`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Setting {
     KeepDeleted,
@@ -23,17 +27,19 @@ enum Setting {
     Copies,
     ExpireAfter,
     Quota,
+    Public,
 }
 
 type Settings = BTreeMap<Setting, u64>;
 
 impl Setting {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::KeepDeleted,
         Self::Encryption,
         Self::Copies,
         Self::ExpireAfter,
         Self::Quota,
+        Self::Public,
     ];
 
     /// Returns true if files may be less safe with the new value. `None` is a default of the cluster that is not known.
@@ -52,6 +58,7 @@ impl Setting {
             Self::Copies => "the number of copies",
             Self::ExpireAfter => "the expiry of files",
             Self::Quota => "the quota",
+            Self::Public => "public access",
         }
     }
 
@@ -63,6 +70,7 @@ impl Setting {
             (Self::Encryption, Some(_)) => "required".to_owned(),
             (Self::Copies, Some(copies)) => copies.to_string(),
             (Self::Quota, Some(bytes)) => format!("{bytes} bytes"),
+            (Self::Public, Some(position)) => PUBLIC[position.min(PRIVATE) as usize].to_owned(),
             (Self::Quota, None) => "unlimited".to_owned(),
             (_, None) => "the cluster's default".to_owned(),
         }
@@ -93,6 +101,13 @@ fn settings_of(policy: &FilePolicy) -> Settings {
         (Setting::Copies, unless_zero(policy.copies.into())),
         (Setting::ExpireAfter, parse_span(&policy.expire_after)),
         (Setting::Quota, unless_zero(policy.quota.unsigned_abs())),
+        (
+            Setting::Public,
+            PUBLIC
+                .iter()
+                .position(|name| *name == policy.public)
+                .map(|at| at as u64),
+        ),
     ];
     values
         .into_iter()
@@ -119,7 +134,12 @@ impl Policies {
             let prefix = without_slash(&policy.prefix).to_owned();
             by_prefix.entry(prefix).or_default().extend(settings_of(policy));
         }
-        let defaults = [(Setting::Encryption, 0), (Setting::ExpireAfter, NEVER)].into();
+        let defaults = [
+            (Setting::Encryption, 0),
+            (Setting::ExpireAfter, NEVER),
+            (Setting::Public, PRIVATE),
+        ]
+        .into();
         Self { by_prefix, defaults }
     }
 
@@ -218,6 +238,8 @@ impl PlannedPolicy {
             copies: value(Setting::Copies).and_then(|copies| copies.try_into().ok()),
             expire_after: value(Setting::ExpireAfter).map(span_text),
             quota: value(Setting::Quota).map(u64::cast_signed),
+            public: value(Setting::Public).map(|position| Setting::Public.text(Some(position))),
+            is_lifecycle_rule: false,
             dry_run,
         }
     }

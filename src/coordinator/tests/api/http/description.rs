@@ -187,9 +187,16 @@ async fn common_parameters_and_headers_are_described() {
                 }
             }
             // These are answered by the replica itself, or always with the newest state.
-            let has_fixed_freshness = ["cluster", "admin", "watch", "relay-admission"]
-                .iter()
-                .any(|name| path["/api/v1/".len()..].starts_with(name));
+            let has_fixed_freshness = [
+                "cluster",
+                "admin",
+                "watch",
+                "relay-admission",
+                "public-files",
+                "cors-rules",
+            ]
+            .iter()
+            .any(|name| path["/api/v1/".len()..].starts_with(name));
             if method == "get" && !has_fixed_freshness {
                 for name in ["consistency", "at_least", "max_staleness"] {
                     assert!(names.contains(&name), "{name}: {path}");

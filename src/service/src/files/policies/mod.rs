@@ -135,6 +135,11 @@ impl Files {
         } else if !self.base.has_version(Version::HISTORY) {
             (change.expire_after, change.requires_encryption) = (None, None);
         }
+        if change.public.flatten().is_some() || change.is_lifecycle_rule {
+            self.require(Version::DIRECTORY)?;
+        } else if !self.base.has_version(Version::DIRECTORY) {
+            change.public = None;
+        }
         let idempotency = self.base.idempotency(&context, || {
             Fingerprinter::of("change_policy")
                 .text(&format!("{change:?}"))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use zephyrfs_core::command::ChangePolicy;
 use zephyrfs_core::row::capability::CHUNKS_HTTP;
-use zephyrfs_core::row::{Attributes, FileKind, Metadata, content_size};
+use zephyrfs_core::row::{Attributes, FileKind, Metadata, Publicity, content_size};
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
@@ -179,6 +179,20 @@ pub(crate) fn metadata(
     Ok((metadata != Metadata::default()).then(|| Box::new(metadata)))
 }
 
+/// Validates the setting `public`. Without a final slash, `photos` would also publish `photos-private/`.
+fn publicity(name: &str, prefix: &str) -> Result<Option<Publicity>, ServiceError> {
+    let is_folder = prefix.ends_with('/') && !prefix.trim_matches('/').is_empty();
+    match Publicity::named(name) {
+        None if name.is_empty() => Ok(None),
+        None => invalid("public", "must be on, including-encrypted or off"),
+        Some(value) if value != Publicity::Off && !is_folder => invalid(
+            "prefix",
+            "only a folder can be public; name one, and end it with a slash",
+        ),
+        value => Ok(value),
+    }
+}
+
 /// Validates a change of a policy.
 pub(crate) fn policy_change(
     limits: &Limits,
@@ -193,16 +207,19 @@ pub(crate) fn policy_change(
         dry_run: _,
         encryption,
         expire_after,
+        public,
+        is_lifecycle_rule,
     } = change;
     if requested.is_none()
         && keep_deleted.is_none()
         && quota.is_none()
         && expire_after.is_none()
         && encryption.is_none()
+        && public.is_none()
     {
         return invalid(
             "body",
-            "must have at least one of copies, keep_deleted, expire_after, encryption and quota",
+            "must have at least one of copies, keep_deleted, expire_after, encryption, public and quota",
         );
     }
     let span = |text: String| match duration::parse(&text).filter(|span| *span <= MAX_KEEP) {
@@ -228,6 +245,8 @@ pub(crate) fn policy_change(
         .map(|quota| byte_size("quota", quota, u64::MAX))
         .transpose()?;
     Ok(ChangePolicy {
+        public: public.map(|name| publicity(&name, &prefix)).transpose()?,
+        is_lifecycle_rule,
         prefix: plain_text("prefix", prefix, limits.for_files().max_id_length)?,
         copies: requested.map(|copies| Some(copies).filter(|copies| *copies > 0)),
         keep_deleted: keep_deleted.map(span).transpose()?,

@@ -1,0 +1,60 @@
+//! Reads of public files. Their reader has no credentials, so one route answers all its questions, and only about that file.
+
+use std::sync::Arc;
+
+use zephyrfs_proto::coordinator::{ChunkOnNode, GetFileInfoResponse};
+
+use super::node_list::NodeList;
+use super::shortcuts::{FirstChunk, split_access};
+use super::transfer::Transfer;
+use crate::{ApiError, ClientError, NodeClient};
+
+impl Transfer {
+    pub(super) fn is_public(&self) -> bool {
+        self.files
+            .proxied
+            .as_ref()
+            .is_some_and(|proxied| proxied.is_public)
+    }
+
+    pub(super) async fn look_up_public(
+        &self,
+        id: &str,
+    ) -> Result<(GetFileInfoResponse, FirstChunk), ApiError> {
+        let access = self.api.public_file(id, None).into_future();
+        Ok(split_access(self.files.nodes.timing(access).await?))
+    }
+
+    /// Returns the nodes that have a chunk now, and their ids.
+    pub(super) async fn public_holders(
+        &self,
+        file_id: &str,
+        chunk_id: &str,
+    ) -> Result<(Arc<NodeList>, Vec<String>), ApiError> {
+        let nodes = self.api.public_file(file_id, Some(chunk_id)).await?.nodes;
+        let ids = nodes.iter().map(|node| node.node_id.clone()).collect();
+        Ok((Arc::new(NodeList::new(nodes, self.files.zone.as_deref())), ids))
+    }
+
+    /// Returns the client for each place of one chunk. That of a node which has lost the chunk meanwhile has no ticket.
+    pub(super) async fn public_tickets(
+        &self,
+        places: &[ChunkOnNode],
+    ) -> Result<Vec<NodeClient>, ClientError> {
+        let Some(first) = places.first() else {
+            return Ok(Vec::new());
+        };
+        let nodes = &self.files.nodes;
+        let access = self.api.public_file(&first.file_id, Some(&first.chunk_id));
+        let tickets = nodes
+            .timing(access.into_future())
+            .await?
+            .tickets
+            .unwrap_or_default();
+        let client = |place| match tickets.chunks.iter().position(|issued| issued == place) {
+            Some(position) => nodes.with_issued(&tickets.issued, position),
+            None => Ok(NodeClient::clone(nodes)),
+        };
+        places.iter().map(client).collect()
+    }
+}
