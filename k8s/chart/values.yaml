@@ -85,6 +85,8 @@ gateway:
   enabled: false
   # Default: 2.
   replicas: null
+  # Time for which a stopping gateway lets transfers finish. Default: 120.
+  shutdownSeconds: null
   # Secret with the file shared.key. Its files appear in /secrets. Default: gateway-key.
   keySecretName: null
   # Secret with a certificate for HTTPS.

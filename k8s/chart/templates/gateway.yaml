@@ -14,10 +14,20 @@ kind: Service
 metadata: {name: gateway, labels: {{ toJson $labels }}}
 spec:
   selector: {{ toJson $selector }}
+  ipFamilyPolicy: PreferDualStack
   ports:
     - {name: files, port: 8070}
     - {name: s3, port: 8071}
     - {name: metrics, port: 8072}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: gateway, labels: {{ toJson $labels }}}
+spec:
+  maxUnavailable: 1
+  # Without a coordinator no gateway is ready, which must not keep a machine from being drained.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector: {matchLabels: {{ toJson $selector }}}
 {{- if not .Values.tls.enabled }}
 ---
 # Without permissions, everybody who reaches a gateway can change all files. Only pods of this namespace can.
@@ -44,6 +54,7 @@ spec:
 
 {{- define "zephyrfs.gateway" -}}
 {{- $values := .Values.gateway -}}
+{{- $shutdown := $values.shutdownSeconds | default 120 | int -}}
 {{- $store := (.Files.Get "manifests/storage/statefulset.yaml" | fromYaml).spec.template.spec -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -56,15 +67,26 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
+      # The pause before the signal counts too.
+      terminationGracePeriodSeconds: {{ add $shutdown 10 }}
+      # Preferred only: a cluster with one machine also works.
+      topologySpreadConstraints:
+        {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+        - topologyKey: {{ . }}
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {matchLabels: {app.kubernetes.io/name: gateway}}
+        {{- end }}
       securityContext: {{ toJson $store.securityContext }}
       containers:
         - name: gateway
           command: [gateway]
           env:
             - {name: COORDINATOR_ENDPOINT, value: "{{ ternary "https" "http" .Values.tls.enabled }}://coordinator.{{ .Release.Namespace }}.svc:8090"}
-            - {name: GATEWAY_LISTEN, value: "0.0.0.0:8070"}
-            - {name: GATEWAY_S3_LISTEN, value: "0.0.0.0:8071"}
-            - {name: GATEWAY_METRICS_LISTEN, value: "0.0.0.0:8072"}
+            - {name: GATEWAY_LISTEN, value: "[::]:8070"}
+            - {name: GATEWAY_S3_LISTEN, value: "[::]:8071"}
+            - {name: GATEWAY_METRICS_LISTEN, value: "[::]:8072"}
+            - {name: GATEWAY_SHUTDOWN_TIMEOUT, value: "{{ $shutdown }}s"}
             - {name: GATEWAY_KEY_FILE, value: /secrets/shared.key}
             {{- if .Values.tls.enabled }}
             - {name: COORDINATOR_CA_FILE, value: /secrets/ca.crt}

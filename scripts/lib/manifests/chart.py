@@ -55,7 +55,12 @@ CHANGED: dict[str, Any] = {
     "tolerations": [{"key": "taint-a"}],
     "monitoring": {"enabled": True, "labels": {"release": "release-a"}, "namespace": "namespace-a"},
     "resources": RESOURCES,
-    "gateway": {"enabled": True, "replicas": 271, "env": [{"name": "GATEWAY_SPOOL_SIZE", "value": "9GiB"}]},
+    "gateway": {
+        "enabled": True,
+        "replicas": 271,
+        "shutdownSeconds": 577,
+        "env": [{"name": "GATEWAY_SPOOL_SIZE", "value": "9GiB"}],
+    },
     "storage": {"size": "31Gi", "className": "fast"},
     "storageNodes": {
         "enabled": True,
@@ -115,8 +120,28 @@ def check(root: Path, kustomizations: list[Path], facts: Facts) -> Iterator[str]
             continue
         for document in objects:
             yield from schema_problems(document)
+        if values.get("gateway"):
+            yield from gateway_problems(by_name(objects))
         text = yaml.safe_dump_all(objects)
         yield from (f"the value {value} has no effect" for value in leaves(values) if str(value) not in text)
+
+
+def gateway_problems(objects: dict[str, Any]) -> Iterator[str]:
+    """Yields what would make the gateways unreachable, or break their transfers during maintenance."""
+    template = objects["Deployment gateway"]["spec"]["template"]
+    pod = template["spec"]
+    variables = {variable["name"]: variable.get("value") for variable in pod["containers"][0]["env"]}
+    listens_everywhere = all(value.startswith("[::]:") for name, value in variables.items() if name.endswith("_LISTEN"))
+    if not listens_everywhere or objects["Service gateway"]["spec"].get("ipFamilyPolicy") != "PreferDualStack":
+        yield "the gateways are not dual-stack"
+    if pod["terminationGracePeriodSeconds"] <= int(variables["GATEWAY_SHUTDOWN_TIMEOUT"].removesuffix("s")):
+        yield "a gateway is killed before its transfers may finish"
+    budget = objects.get("PodDisruptionBudget gateway")
+    spreads = [constraint["labelSelector"] for constraint in pod.get("topologySpreadConstraints", [])]
+    selectors = [budget["spec"]["selector"], *spreads] if budget and spreads else []
+    labels = template["metadata"]["labels"].items()
+    if not selectors or any(not selector["matchLabels"].items() <= labels for selector in selectors):
+        yield "the gateways lack a disruption budget, or are not spread"
 
 
 def differences(root: Path, folder: str, values: dict[str, Any]) -> Iterator[str]:
