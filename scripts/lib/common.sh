@@ -51,10 +51,10 @@ python_tools() {
     echo "$venv"
 }
 
-# Installs the linters of the status page into the cache, once. Prints their directory.
-page_tools() {
-    local package=$repository/scripts/lib/lint/page tools
-    tools=$cache/lint-page-$(cksum <"$package/package-lock.json" | cut -d ' ' -f 1)
+# Installs the packages of scripts/NAME/package-lock.json into the cache, once. Prints their directory.
+npm_tools() {
+    local package=$repository/scripts/$1 tools
+    tools=$cache/npm-${1##*/}-$(cksum <"$package/package-lock.json" | cut -d ' ' -f 1)
     if [[ ! -e $tools/complete ]]; then
         mkdir -p "$tools" && cp "$package/package.json" "$package/package-lock.json" "$tools" &&
             npm ci --prefix "$tools" --cache "$cache/npm" --silent --no-audit --no-fund --ignore-scripts >&2 &&
@@ -63,8 +63,8 @@ page_tools() {
     echo "$tools"
 }
 
-# .ci/install puts SeaweedFS, Helm, grpcurl and cargo-deny into the cache. Debian has PgBouncer and iproute2 in /usr/sbin.
-PATH=$PATH:$cache/seaweedfs-4/bin:$cache/s3-clients/bin:$cache/helm-4.2/bin:$cache/grpcurl-1.9/bin:$cache/cargo-deny-0.19/bin:/usr/sbin
+# .ci/install puts SeaweedFS, S3 clients, nginx, Helm, grpcurl and cargo-deny into the cache. Debian has PgBouncer and iproute2 in /usr/sbin.
+PATH=$PATH:$cache/seaweedfs-4/bin:$cache/s3-clients/bin:$cache/s3-tools/bin:$cache/helm-4.2/bin:$cache/grpcurl-1.9/bin:$cache/cargo-deny-0.19/bin:/usr/sbin
 # Incremental builds make a first build slower, and leave gigabytes behind.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # Many small units help only those builds.

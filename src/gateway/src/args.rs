@@ -1,9 +1,10 @@
 //! The command line.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU64, NonZeroUsize};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use axum::http::HeaderValue;
 use clap::{Parser, Subcommand};
@@ -28,6 +29,9 @@ pub(crate) struct Args {
     /// IP address and port of the S3 API [default: none]
     #[arg(long, env = "GATEWAY_S3_LISTEN", value_name = "ADDRESS")]
     pub(crate) s3_listen: Option<SocketAddr>,
+    /// Host name of the S3 API below which buckets have their own names, as in BUCKET.NAME; can be repeated [default: buckets are only in paths]
+    #[arg(long, env = "GATEWAY_S3_DOMAINS", value_name = "NAME", value_delimiter = ',', value_parser = domain)]
+    pub(crate) s3_domain: Vec<String>,
     /// File from `coordinator key create` that all gateways share, for links and S3 keys [default: links end with this process]
     #[arg(long, env = "GATEWAY_KEY_FILE", value_name = "FILE")]
     pub(crate) gateway_key: Option<PathBuf>,
@@ -77,6 +81,9 @@ pub(crate) struct Args {
     /// Space in TMPDIR for the content of slow transfers
     #[arg(long, env = "GATEWAY_SPOOL_SIZE", value_name = "SIZE", default_value = "4GiB", value_parser = size)]
     pub(crate) spool_size: u64,
+    /// Time for which transfers may finish after a signal to stop; a second signal ends them at once
+    #[arg(long, env = "GATEWAY_SHUTDOWN_TIMEOUT", value_name = "DURATION", default_value = "10s", value_parser = duration)]
+    pub(crate) shutdown_timeout: Duration,
     /// Also run a relay for storage nodes that accept no connections
     #[arg(long, env = "GATEWAY_RELAY")]
     pub(crate) relay: bool,
@@ -149,6 +156,21 @@ fn origin(text: &str) -> Result<HeaderValue, &'static str> {
         .filter(|url| matches!(url.scheme(), "http" | "https") && url.path() == "/");
     url.and_then(|url| url.origin().ascii_serialization().try_into().ok())
         .ok_or("expected an origin such as https://app.example.com")
+}
+
+fn domain(text: &str) -> Result<String, &'static str> {
+    let name = text.trim().trim_matches('.').to_ascii_lowercase();
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    if name.is_empty() || !name.bytes().all(is_allowed) || name.parse::<IpAddr>().is_ok() {
+        return Err("expected a host name without a scheme or a port, such as s3.example.com");
+    }
+    Ok(name)
+}
+
+fn duration(text: &str) -> Result<Duration, &'static str> {
+    zephyrfs_runtime::duration::parse(text)
+        .filter(|duration| *duration <= Duration::from_hours(24))
+        .ok_or("expected a duration of at most 24h, such as 5m")
 }
 
 fn size(text: &str) -> Result<u64, &'static str> {

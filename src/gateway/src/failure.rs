@@ -28,20 +28,34 @@ pub(crate) enum Code {
     InvalidObjectState,
     InvalidPart,
     InvalidPartOrder,
+    InvalidPolicyDocument,
     InvalidRange,
     InvalidRequest,
+    InvalidTag,
     KeyTooLongError,
+    MalformedPOSTRequest,
     MalformedXML,
     MetadataTooLarge,
     MethodNotAllowed,
     NoSuchBucket,
+    NoSuchBucketPolicy,
+    NoSuchCORSConfiguration,
     NoSuchKey,
+    NoSuchLifecycleConfiguration,
+    NoSuchObjectLockConfiguration,
+    NoSuchPublicAccessBlockConfiguration,
+    NoSuchTagSet,
     NoSuchUpload,
+    NoSuchWebsiteConfiguration,
     NotImplemented,
+    ObjectLockConfigurationNotFoundError,
     OperationAborted,
+    OwnershipControlsNotFoundError,
     PreconditionFailed,
+    ReplicationConfigurationNotFoundError,
     RequestTimeTooSkewed,
     RequestTimeout,
+    ServerSideEncryptionConfigurationNotFoundError,
     ServiceUnavailable,
     SignatureDoesNotMatch,
     SlowDown,
@@ -78,7 +92,20 @@ impl Code {
             | Self::InvalidObjectState
             | Self::RequestTimeTooSkewed
             | Self::SignatureDoesNotMatch => StatusCode::FORBIDDEN,
-            Self::NoSuchBucket | Self::NoSuchKey | Self::NoSuchUpload => StatusCode::NOT_FOUND,
+            Self::NoSuchBucket
+            | Self::NoSuchBucketPolicy
+            | Self::NoSuchCORSConfiguration
+            | Self::NoSuchKey
+            | Self::NoSuchLifecycleConfiguration
+            | Self::NoSuchObjectLockConfiguration
+            | Self::NoSuchPublicAccessBlockConfiguration
+            | Self::NoSuchTagSet
+            | Self::NoSuchUpload
+            | Self::NoSuchWebsiteConfiguration
+            | Self::ObjectLockConfigurationNotFoundError
+            | Self::OwnershipControlsNotFoundError
+            | Self::ReplicationConfigurationNotFoundError
+            | Self::ServerSideEncryptionConfigurationNotFoundError => StatusCode::NOT_FOUND,
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::BucketNotEmpty | Self::OperationAborted => StatusCode::CONFLICT,
             Self::PreconditionFailed => StatusCode::PRECONDITION_FAILED,

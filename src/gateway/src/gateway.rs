@@ -1,11 +1,12 @@
 //! What all requests share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Method};
-use tokio::sync::Mutex;
+use axum::http::{HeaderMap, HeaderValue, Method};
+use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 use zephyrfs_client::proxy::Proxy;
 use zephyrfs_client::{EncryptionKey, StatusCode, Token, read_key};
@@ -13,9 +14,10 @@ use zephyrfs_server::http::AllowedHosts;
 use zephyrfs_tls::ClientInfo;
 
 use crate::args::Args;
-use crate::failure::Result;
+use crate::failure::{Code, Result};
 use crate::files::{Budgets, CallerFiles, LargeFiles};
 use crate::probes::Metrics;
+use crate::s3::S3Hosts;
 use crate::secrets::Secrets;
 use crate::server::StartError;
 
@@ -24,6 +26,9 @@ const ANSWER_AGE: Duration = Duration::from_secs(1);
 
 /// Time for which the check of host names relies on authentication being on. Coordinators log each question as a refusal.
 const AUTHENTICATION_AGE: Duration = Duration::from_secs(60);
+
+/// Responses with public files at the same time. They may take a quarter of the connections of a port.
+const PUBLIC_READERS: usize = 128;
 
 pub(crate) const USER_AGENT: &str = concat!("gateway/", env!("CARGO_PKG_VERSION"));
 
@@ -38,9 +43,18 @@ pub(crate) struct Gateway {
     /// It stores plain content, which must not replace encrypted content.
     pub(crate) keeps_encrypted: bool,
     pub(crate) budgets: Budgets,
+    /// Separate ones, so that readers without credentials take nothing from users.
+    pub(crate) public_budgets: Budgets,
+    public_readers: Arc<Semaphore>,
+    /// A coordinator has refused the last lookup without credentials.
+    pub(crate) needs_credentials: AtomicBool,
     pub(crate) large_files: LargeFiles,
     pub(crate) metrics: Metrics,
     pub(crate) status_url: String,
+    pub(crate) has_tls: bool,
+    pub(crate) s3_hosts: S3Hosts,
+    /// Web pages that may use all buckets.
+    pub(crate) cors_origins: Vec<HeaderValue>,
     /// Names under which callers need no token.
     hosts: AllowedHosts,
     is_open: Mutex<Option<(Instant, Result<bool>)>>,
@@ -79,6 +93,12 @@ impl Gateway {
             has_key_file: args.gateway_key.is_some(),
             keeps_encrypted: encryption.is_empty() && !args.allow_unencrypted,
             budgets: Budgets::new(args.spool_size),
+            public_budgets: Budgets::for_public(args.spool_size),
+            public_readers: Arc::new(Semaphore::new(PUBLIC_READERS)),
+            needs_credentials: AtomicBool::new(false),
+            has_tls: args.tls_cert.is_some(),
+            s3_hosts: S3Hosts::new(&args.s3_domain, &args.allow_host),
+            cors_origins: args.cors_origin.clone(),
             encryption,
             large_files: LargeFiles::default(),
             metrics: Metrics::new()?,
@@ -95,7 +115,7 @@ impl Gateway {
 
     /// Returns the files as the sender of a request may use them.
     pub(crate) fn files(self: &Arc<Self>, token: Option<Token>, request: &Parts) -> Result<CallerFiles> {
-        if token.is_none() {
+        if token.is_none() && !self.s3_hosts.includes(&request.headers) {
             self.hosts.check(&request.headers)?;
         }
         let address = request
@@ -106,7 +126,25 @@ impl Gateway {
             caller: self.proxy.caller(token, address.map(|address| address.ip())),
             gateway: Arc::clone(self),
             wants_content: request.method == Method::GET,
+            public_turn: None,
         })
+    }
+
+    /// Returns the files that everybody may read.
+    pub(crate) fn public_files(self: &Arc<Self>, request: &Parts) -> Result<CallerFiles> {
+        let files = self.files(None, request)?;
+        let Ok(turn) = Arc::clone(&self.public_readers).try_acquire_owned() else {
+            return Code::SlowDown.fail("too many public files are being read; retry later");
+        };
+        Ok(CallerFiles {
+            caller: files.caller.only_public(),
+            public_turn: Some(Arc::new(turn)),
+            ..files
+        })
+    }
+
+    pub(crate) const fn encrypts(&self) -> bool {
+        !self.encryption.is_empty()
     }
 
     /// Refuses a foreign host name while authentication is off. Coordinators then accept any text as a token.

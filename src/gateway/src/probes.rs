@@ -90,10 +90,8 @@ async fn ready(State(gateway): State<Arc<Gateway>>) -> Result<&'static str> {
 }
 
 async fn metrics(State(gateway): State<Arc<Gateway>>) -> Result<String> {
-    gateway
-        .metrics
-        .spooled
-        .set(gateway.budgets.content.on_disk() as i64);
+    let spooled = gateway.budgets.content.on_disk() + gateway.public_budgets.content.on_disk();
+    gateway.metrics.spooled.set(spooled as i64);
     render(&gateway.metrics.registry)
 }
 

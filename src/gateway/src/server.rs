@@ -1,7 +1,7 @@
 //! Starts and stops the listeners.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,11 +90,12 @@ pub(crate) async fn serve_all(args: &Args) -> Result<(), StartError> {
     let mut servers = Servers {
         gateway: Arc::clone(&gateway),
         certificates: certificates.clone(),
-        cors: cors(args),
+        shutdown_timeout: args.shutdown_timeout,
         stop: tasks.stop_token(),
         serving: Vec::new(),
     };
-    let http = servers.add_public("http", args.listen, web::router(Arc::clone(&gateway)))?;
+    let files = web::router(Arc::clone(&gateway)).layer(cors(args));
+    let http = servers.add_public("http", args.listen, files)?;
     let s3 = match args.s3_listen {
         Some(address) => Some(servers.add_public("s3", address, s3::router())?),
         None => None,
@@ -119,8 +120,13 @@ pub(crate) async fn serve_all(args: &Args) -> Result<(), StartError> {
         signals.next().await;
         tracing::info!("Gateway stopping");
         tasks.stop();
+        signals.next().await;
+        tracing::info!("Not waiting for transfers, because of a second signal");
     };
-    tokio::join!(join_all(servers.serving), stopping);
+    tokio::select! {
+        _ = join_all(servers.serving) => {}
+        () = stopping => {}
+    }
     Ok(())
 }
 
@@ -128,13 +134,13 @@ pub(crate) async fn serve_all(args: &Args) -> Result<(), StartError> {
 struct Servers {
     gateway: Arc<Gateway>,
     certificates: Option<Certificates>,
-    cors: CorsLayer,
+    shutdown_timeout: Duration,
     stop: CancellationToken,
     serving: Vec<LocalBoxFuture<'static, ()>>,
 }
 
 impl Servers {
-    /// Adds a server for users, with TLS, CORS and metrics. Returns its URL.
+    /// Adds a server for users, with TLS and metrics. Returns its URL.
     fn add_public(
         &mut self,
         name: &'static str,
@@ -142,8 +148,7 @@ impl Servers {
         app: Router<Arc<Gateway>>,
     ) -> Result<String, StartError> {
         let observe = from_fn_with_state((Arc::clone(&self.gateway), name), probes::observe);
-        let app = app.layer(self.cors.clone()).layer(observe);
-        self.add(name, address, app, self.certificates.clone())
+        self.add(name, address, app.layer(observe), self.certificates.clone())
     }
 
     /// Binds the address, and returns the URL of the server.
@@ -154,8 +159,9 @@ impl Servers {
         app: Router<Arc<Gateway>>,
         certificates: Option<Certificates>,
     ) -> Result<String, StartError> {
-        let listener =
-            listen(Some(address.ip()), address.port()).map_err(|error| StartError::Listen(address, error))?;
+        // `[::]` stands for all addresses, even on a machine without IPv6.
+        let ip = Some(address.ip()).filter(|ip| *ip != Ipv6Addr::UNSPECIFIED);
+        let listener = listen(ip, address.port()).map_err(|error| StartError::Listen(address, error))?;
         let scheme = if certificates.is_some() { "https" } else { "http" };
         let url = format!("{scheme}://{}", listener.local_addr()?);
         let tls = match certificates {
@@ -166,6 +172,7 @@ impl Servers {
             tls,
             max_connections: MAX_CONNECTIONS,
             write_timeout: WRITE_TIMEOUT,
+            drain_timeout: self.shutdown_timeout,
             ..ServerOptions::named(name)
         };
         let app = app.with_state(Arc::clone(&self.gateway));

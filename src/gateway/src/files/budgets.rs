@@ -17,20 +17,32 @@ pub(crate) struct Budgets {
     /// For the content of all uploads, downloads and documents.
     pub(crate) content: Budget,
     chunks: Arc<Semaphore>,
+    max_chunks: usize,
     lookups: Semaphore,
 }
 
 impl Budgets {
     pub(crate) fn new(spool_size: u64) -> Self {
+        Self::fraction(spool_size, 1)
+    }
+
+    /// Returns further budgets, with a quarter of the sizes.
+    pub(crate) fn for_public(spool_size: u64) -> Self {
+        Self::fraction(spool_size, 4)
+    }
+
+    fn fraction(spool_size: u64, divisor: u8) -> Self {
+        let bytes = |all: u64| all / u64::from(divisor);
+        let count = |all: usize| all / usize::from(divisor);
         let content = BudgetSizes {
             // There are many connections, so each may hold only little that is not counted.
             single_buffer: SPOOL_UNIT,
             block: SPOOL_UNIT,
-            spool_memory: 40 << 20,
-            spool_disk: spool_size,
+            spool_memory: bytes(40 << 20),
+            spool_disk: bytes(spool_size),
             transit: Some(TransitSizes {
-                large: 32 << 20,
-                small: 4 << 20,
+                large: (32 << 20) / u32::from(divisor),
+                small: (4 << 20) / u32::from(divisor),
             }),
             chunks_ahead: 3,
             // The memory for transit limits large chunks already.
@@ -38,15 +50,16 @@ impl Budgets {
         };
         Self {
             content: Budget::new(content),
-            chunks: Arc::new(Semaphore::new(LISTED_CHUNKS)),
-            lookups: Semaphore::new(LOOKUPS),
+            chunks: Arc::new(Semaphore::new(count(LISTED_CHUNKS))),
+            max_chunks: count(LISTED_CHUNKS),
+            lookups: Semaphore::new(count(LOOKUPS)),
         }
     }
 
     /// Reserves memory for the description of a file with this many chunks.
     pub(super) fn chunks(&self, count: usize) -> Result<OwnedSemaphorePermit> {
         Arc::clone(&self.chunks)
-            .try_acquire_many_owned(count.min(LISTED_CHUNKS) as u32)
+            .try_acquire_many_owned(count.min(self.max_chunks) as u32)
             .or_else(|_| Code::SlowDown.fail("too many very large files are being read; retry later"))
     }
 

@@ -41,9 +41,22 @@ fn is_reserved(name: &str) -> bool {
 
 /// Returns the type and the metadata of a new file.
 pub(crate) fn describe(headers: &HeaderMap) -> Result<Ending> {
-    let content_type = text(headers, "content-type").unwrap_or_default();
-    let metadata = metadata_of(headers)?;
+    let ending = Ending {
+        content_type: text(headers, "content-type").unwrap_or_default().to_owned(),
+        metadata: metadata_of(headers)?,
+        ..Ending::default()
+    };
+    check_size(&ending)?;
+    Ok(ending)
+}
 
+/// Checks what a client has stated about a new file, before the gateway adds its own values.
+pub(crate) fn check_size(ending: &Ending) -> Result<()> {
+    let Ending {
+        content_type,
+        metadata,
+        ..
+    } = ending;
     let bytes: usize = metadata
         .iter()
         .map(|(name, value)| name.len() + value.len())
@@ -54,11 +67,7 @@ pub(crate) fn describe(headers: &HeaderMap) -> Result<Ending> {
              and a type of {MAX_CONTENT_TYPE} bytes"
         ));
     }
-    Ok(Ending {
-        content_type: content_type.to_owned(),
-        metadata,
-        ..Ending::default()
-    })
+    Ok(())
 }
 
 fn metadata_of(headers: &HeaderMap) -> Result<HashMap<String, String>> {

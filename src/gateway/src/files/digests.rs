@@ -168,6 +168,17 @@ pub(crate) struct Checksum {
     pub(crate) value: String,
 }
 
+impl Checksum {
+    /// Returns what S3 calls its type; see [`Algorithm::join`].
+    pub(crate) fn kind(&self) -> &'static str {
+        if self.value.contains('-') {
+            "COMPOSITE"
+        } else {
+            "FULL_OBJECT"
+        }
+    }
+}
+
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Digests {
     pub(crate) size: u64,

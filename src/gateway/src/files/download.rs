@@ -81,11 +81,11 @@ impl CallerFiles {
     /// Returns the verified bytes of a range.
     pub(crate) fn read(&self, object: &Arc<Object>, range: Range<u64>) -> ByteStream {
         let layout = Arc::clone(&object.layout);
-        let bytes = self.caller.read(layout, range, &self.gateway.budgets.content);
-        let object = Arc::clone(object);
+        let bytes = self.caller.read(layout, range, &self.budgets().content);
+        let in_use = (Arc::clone(object), self.public_turn.clone());
         let convert = move |error| {
-            // The object has the budget for its list of chunks, so it must live as long as the stream.
-            let _in_use = &object;
+            // The object has the budget for its list of chunks. It and the turn must live as long as the stream.
+            let _in_use = &in_use;
             Failure::from(error)
         };
         bytes.map_err(convert).boxed()
@@ -104,15 +104,14 @@ impl CallerFiles {
 /// Returns the headers that do not depend on the request.
 fn file_headers(object: &Object) -> Result<HeaderMap> {
     let mut headers = headers_of(&object.record)?;
-    // An HTTP date cannot state every time that a record can have.
-    let seconds = object.record.written_at.unsigned_abs().min(u32::MAX.into());
-    let written_at = UNIX_EPOCH + Duration::from_secs(seconds);
     set(&mut headers, "etag", &object.digests.quoted())?;
-    set(
-        &mut headers,
-        "last-modified",
-        &httpdate::fmt_http_date(written_at),
-    )?;
+    set(&mut headers, "last-modified", &last_modified(object))?;
     set(&mut headers, "accept-ranges", "bytes")?;
     Ok(headers)
+}
+
+pub(crate) fn last_modified(object: &Object) -> String {
+    // An HTTP date cannot state every time that a record can have.
+    let seconds = object.record.written_at.unsigned_abs().min(u32::MAX.into());
+    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(seconds))
 }

@@ -21,7 +21,7 @@ use axum::http::{HeaderMap, Uri};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
-
+use tokio::sync::OwnedSemaphorePermit;
 use zephyrfs_client::api::FolderQuery;
 use zephyrfs_client::proxy::{Caller, Clash, Condition, NameRules, is_encrypted};
 use zephyrfs_client::{Api, ApiError};
@@ -31,9 +31,9 @@ use crate::failure::{Code, Failure, Result};
 use crate::gateway::Gateway;
 pub(crate) use budgets::Budgets;
 pub(crate) use conditions::Conditions;
-pub(crate) use description::{CONTENT_HEADERS, describe, set};
+pub(crate) use description::{CONTENT_HEADERS, check_size, describe, set};
 pub(crate) use digests::{Algorithm, Checksum, DIGESTS, Digests};
-
+pub(crate) use download::last_modified;
 pub(crate) use incoming::{Expected, Incoming, stream_of};
 pub(crate) use object::{LargeFiles, Object, Revision};
 pub(crate) use upload::WriteTarget;
@@ -76,9 +76,23 @@ pub(crate) struct CallerFiles {
     pub(crate) caller: Caller,
     /// The request is a `GET`, so it probably reads the file that it opens.
     pub(crate) wants_content: bool,
+    /// Set for a reader of public files, who has one of a few turns.
+    pub(crate) public_turn: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 impl CallerFiles {
+    pub(crate) const fn is_public(&self) -> bool {
+        self.public_turn.is_some()
+    }
+
+    fn budgets(&self) -> &Budgets {
+        if self.is_public() {
+            &self.gateway.public_budgets
+        } else {
+            &self.gateway.budgets
+        }
+    }
+
     /// Returns the client of the coordinator. Reads should go through [`Self::look_up`].
     pub(crate) fn api(&self) -> Api {
         self.caller.api()
@@ -86,7 +100,7 @@ impl CallerFiles {
 
     /// Reads from the coordinator once the budget for lookups permits it.
     pub(crate) async fn look_up<T>(&self, read: impl IntoFuture<Output = Result<T, ApiError>>) -> Result<T> {
-        let _turn = self.gateway.budgets.lookup().await?;
+        let _turn = self.budgets().lookup().await?;
         Ok(read.await?)
     }
 

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
+use zephyrfs_cipher::key_id_of;
 use zephyrfs_client::api::FileVersion;
 use zephyrfs_client::proxy::Layout;
 use zephyrfs_client::{ApiError, Moment};
@@ -37,6 +38,12 @@ pub(crate) struct Object {
     memory: Option<OwnedSemaphorePermit>,
 }
 
+impl Object {
+    pub(crate) fn is_encrypted(&self) -> bool {
+        key_id_of(&self.record.file_hash).is_some()
+    }
+}
+
 /// Clients read large files in thousands of ranges. Each would otherwise load the list of all chunks.
 #[derive(Default)]
 pub(crate) struct LargeFiles(Mutex<Vec<(Instant, Arc<Object>)>>);
@@ -67,6 +74,10 @@ impl CallerFiles {
     }
 
     async fn open_current(&self, id: &str) -> Result<Arc<Object>> {
+        // Such a reader cannot ask for the summary below, and must not fill the cache of users.
+        if self.is_public() {
+            return self.load(Box::pin(self.caller.look_up_to_read(id))).await;
+        }
         let large_files = &self.gateway.large_files;
         // The summary shows that the file is unchanged, and that this caller may see it.
         if let Some(known) = large_files.find(id)
@@ -124,9 +135,10 @@ impl CallerFiles {
         if count <= MANY_CHUNKS {
             return Ok(None);
         }
-        let budgets = &self.gateway.budgets;
-        if let Ok(memory) = budgets.chunks(count) {
-            return Ok(Some(memory));
+        let budgets = self.budgets();
+        let reserved = budgets.chunks(count);
+        if reserved.is_ok() || self.is_public() {
+            return reserved.map(Some);
         }
         self.gateway.large_files.0.lock().clear();
         budgets.chunks(count).map(Some)

@@ -13,11 +13,22 @@ use serde::Deserialize;
 use zephyrfs_client::api::FolderQuery;
 use zephyrfs_client::proxy::Ending;
 
-use super::call::{Call, id_of};
+use super::address::lacks_bucket;
+use super::call::{Call, DEFAULT_REGION, id_of};
 use super::listing::{ListEntry, MAX_PAGE};
 use super::xml::Xml;
 use crate::failure::{Code, Failure, Result, found};
-use crate::files::{Conditions, Expected, Incoming, WriteTarget};
+use crate::files::{Conditions, Expected, Incoming, WriteTarget, set};
+
+/// Parameters that only lists of objects have.
+const OBJECT_LIST_PARAMETERS: [&str; 6] = [
+    "delimiter",
+    "encoding-type",
+    "list-type",
+    "marker",
+    "max-keys",
+    "start-after",
+];
 
 /// Any region is accepted, as in signatures.
 #[derive(Deserialize)]
@@ -75,12 +86,16 @@ impl Call {
         }
     }
 
-    pub(super) async fn empty_setting(&self, name: &str) -> Result<Response> {
+    pub(super) async fn locate_bucket(&self) -> Result<Response> {
         self.require_bucket(&self.bucket).await?;
-        self.answer(name, Xml::default()).await
+        let region = self.region();
+        let location = Xml::content(if region == DEFAULT_REGION { "" } else { region });
+        let mut response = self.answer("LocationConstraint", location).await?;
+        set(response.headers_mut(), "x-amz-bucket-region", region)?;
+        Ok(response)
     }
 
-    async fn create_entry(&self) -> Result<()> {
+    pub(super) async fn create_entry(&self) -> Result<()> {
         let target = WriteTarget::at_start(id_of(&self.bucket, ""), Ending::default());
         self.files.store(target, no_content()).await?;
         Ok(())
@@ -118,11 +133,20 @@ impl Call {
                 file.file_id
             ));
         }
+        // They would delete the objects of the next bucket with this name.
+        self.remove_expiry().await?;
         found(self.files.delete(&self.id(), &Conditions::default()).await)?;
         Ok(StatusCode::NO_CONTENT.into_response())
     }
 
     pub(super) async fn list_buckets(&self) -> Result<Response> {
+        // The bucket is probably in a host name that the gateway does not know. Its objects would seem to be gone.
+        if OBJECT_LIST_PARAMETERS
+            .iter()
+            .any(|name| self.query.contains_key(*name))
+        {
+            return Err(lacks_bucket());
+        }
         let prefix = self.parameter("prefix").unwrap_or_default();
         let after = self.parameter("continuation-token").unwrap_or_default();
         let limit = self

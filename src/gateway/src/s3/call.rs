@@ -1,4 +1,4 @@
-//! A request whose signature is valid.
+//! A request whose sender's rights are known.
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -9,20 +9,23 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method};
 use axum::response::Response;
 use data_encoding::HEXLOWER_PERMISSIVE;
-use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use zephyrfs_client::proxy::unescape;
 use zephyrfs_client::{Token, escape};
 
+use super::address::Address;
 use super::chunked::{self, Trailer};
-use super::signature::{Claim, SignatureChain, UNSIGNED};
+use super::old_signature::{self, OldLink};
+use super::signature::{Claim, PAYLOAD_HEADER, SignatureChain, UNSIGNED};
 use super::xml::{self, Xml};
-use crate::failure::{Code, Result};
+use crate::failure::{Code, Failure, Result};
 use crate::files::{Algorithm, CallerFiles, Checksum, Expected, Incoming, query_of, set, stream_of, text};
 use crate::gateway::Gateway;
 
 /// Id and secret of the key for networks without authentication.
 const EXAMPLE_KEY: &str = "zephyrfs";
+
+pub(super) const DEFAULT_REGION: &str = "us-east-1";
 
 const MAX_KEY_BYTES: usize = 1_024;
 
@@ -42,7 +45,8 @@ pub(super) struct Call {
     pub(super) query: HashMap<String, String>,
     pub(super) bucket: String,
     pub(super) key: String,
-    signatures: SignatureChain,
+    /// Only Signature Version 4 can cover a body.
+    signatures: Option<SignatureChain>,
 }
 
 /// Returns the id of the file that holds an object.
@@ -68,23 +72,21 @@ pub(super) fn key_of(id: &str) -> String {
     }
 }
 
-/// Returns the bucket and the key in an encoded path.
-pub(super) fn split(path: &str) -> Result<(String, String)> {
-    let Ok(decoded) = percent_decode_str(path).decode_utf8() else {
-        return Code::InvalidArgument.fail("a key must be UTF-8");
-    };
-    let relative = decoded.strip_prefix('/').unwrap_or(&decoded);
-    let (bucket, key) = relative.split_once('/').unwrap_or((relative, ""));
-    Ok((bucket.to_owned(), key.to_owned()))
+/// Returns true if a request has any part of a signature. It then never counts as anonymous.
+pub(super) fn is_signed(request: &Parts) -> bool {
+    let query = request.uri.query().unwrap_or_default();
+    let is_part = |name: &str| ["X-Amz-Algorithm", "X-Amz-Credential", old_signature::KEY_ID].contains(&name);
+    request.headers.contains_key("authorization")
+        || form_urlencoded::parse(query.as_bytes()).any(|(name, _)| is_part(&name))
 }
 
 /// The secret that a request must be signed with, and the rights that it then has.
-struct Credentials {
-    secret: String,
-    token: Option<Token>,
+pub(super) struct Credentials {
+    pub(super) secret: String,
+    pub(super) token: Option<Token>,
 }
 
-async fn credentials_of(gateway: &Gateway, key_id: &str) -> Result<Credentials> {
+pub(super) async fn credentials_of(gateway: &Gateway, key_id: &str) -> Result<Credentials> {
     if let Some(key) = gateway.secrets.open_access_key(key_id) {
         return Ok(Credentials {
             secret: key.secret,
@@ -130,26 +132,79 @@ fn common_algorithm(algorithms: &[Option<Algorithm>]) -> Result<Option<Algorithm
 impl Call {
     pub(super) async fn new(gateway: &Arc<Gateway>, mut request: Parts) -> Result<Self> {
         let query = query_of(&request.uri);
-        let claim = Claim::of(&request, &query)?;
-        let credentials = credentials_of(gateway, claim.key_id).await?;
+        let address = gateway.s3_hosts.address_of(&request)?;
         let now = chrono::Utc::now().timestamp();
-        let signatures = claim.verify(&request, &credentials.secret, now)?;
-        copy_parameters_to_headers(&query, &mut request.headers)?;
+        let (credentials, signatures) = match OldLink::of(&request, &query) {
+            Some(link) => {
+                let credentials = credentials_of(gateway, link.key_id).await?;
+                // Its signature covers these parameters only as headers.
+                copy_parameters_to_headers(&query, &mut request.headers)?;
+                link.verify(&mut request, &address, &credentials.secret, now)?;
+                (credentials, None)
+            }
+            None => {
+                let claim = Claim::of(&request, &query)?;
+                let credentials = credentials_of(gateway, claim.key_id).await?;
+                let signatures = claim.verify(&request, &credentials.secret, now)?;
+                copy_parameters_to_headers(&query, &mut request.headers)?;
+                (credentials, Some(signatures))
+            }
+        };
+        let files = gateway.files(credentials.token, &request)?;
+        Ok(Self {
+            query,
+            signatures,
+            ..Self::of_caller(files, request, address)?
+        })
+    }
 
+    /// Takes a request without a signature, which can only read public files.
+    pub(super) fn public(gateway: &Arc<Gateway>, request: Parts) -> Result<Self> {
+        let address = gateway.s3_hosts.address_of(&request)?;
+        Ok(Self {
+            query: query_of(&request.uri),
+            ..Self::of_caller(gateway.public_files(&request)?, request, address)?
+        })
+    }
+
+    /// Takes a request whose sender has the rights of `files`. It ignores the parameters.
+    pub(super) fn of_caller(files: CallerFiles, request: Parts, address: Address) -> Result<Self> {
         // Other clients can store longer names. Those files can still be read and deleted.
-        let (bucket, key) = split(request.uri.path())?;
         let is_write = matches!(request.method, Method::PUT | Method::POST);
-        if is_write && key.len() > MAX_KEY_BYTES {
+        if is_write && address.key.len() > MAX_KEY_BYTES {
             return Code::KeyTooLongError.fail(format!("a key can have {MAX_KEY_BYTES} bytes"));
         }
         Ok(Self {
-            files: gateway.files(credentials.token, &request)?,
+            files,
             request,
-            query,
-            bucket,
-            key,
-            signatures,
+            query: HashMap::new(),
+            bucket: address.bucket,
+            key: address.key,
+            signatures: None,
         })
+    }
+
+    /// Returns the hash of the body, or the name of its format.
+    fn payload(&self) -> &str {
+        match &self.signatures {
+            Some(signatures) => &signatures.payload,
+            None => self.header(PAYLOAD_HEADER).unwrap_or(UNSIGNED),
+        }
+    }
+
+    /// Buckets are in every region, so a client gets the one that it has signed for.
+    pub(super) fn region(&self) -> &str {
+        self.signatures
+            .as_ref()
+            .map_or(DEFAULT_REGION, SignatureChain::region)
+    }
+
+    pub(super) fn unsupported(&self, resource: &str) -> Failure {
+        let method = &self.request.method;
+        match resource {
+            "" => Code::NotImplemented.with(format!("{method} is not supported for this resource")),
+            _ => Code::NotImplemented.with(format!("{method} is not supported for ?{resource}")),
+        }
     }
 
     pub(super) fn id(&self) -> String {
@@ -201,7 +256,7 @@ impl Call {
             return Ok(Some(size));
         }
         // The length of a chunked body includes its framing.
-        if self.signatures.payload.starts_with(CHUNKED_PREFIX) {
+        if self.payload().starts_with(CHUNKED_PREFIX) {
             return Ok(None);
         }
         Ok(body.size_hint().exact())
@@ -240,10 +295,10 @@ impl Call {
         });
 
         let body = stream_of(body);
-        let content = match self.signatures.payload.as_str() {
+        let content = match self.payload() {
             UNSIGNED_FRAMES_AND_TRAILER => chunked::decode(body, None, trailer),
-            SIGNED_FRAMES | SIGNED_FRAMES_AND_TRAILER => {
-                chunked::decode(body, Some(self.signatures.clone()), trailer)
+            SIGNED_FRAMES | SIGNED_FRAMES_AND_TRAILER if self.signatures.is_some() => {
+                chunked::decode(body, self.signatures.clone(), trailer)
             }
             _ if trailer.is_some() => {
                 return Code::InvalidRequest.fail("a trailer needs a streaming x-amz-content-sha256");
@@ -279,6 +334,12 @@ impl Call {
         content
             .parse(MAX_DOCUMENT, &self.files.gateway.budgets, parse)
             .await
+    }
+
+    /// Reads the XML body that an operation needs.
+    pub(super) async fn required_document<T: DeserializeOwned>(&self, body: Body) -> Result<T> {
+        let document = self.document(body, self.checksum()?).await?;
+        document.ok_or_else(|| Code::MalformedXML.with("the body is empty"))
     }
 
     pub(super) async fn answer(&self, root: &str, content: Xml) -> Result<Response> {

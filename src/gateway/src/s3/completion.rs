@@ -25,7 +25,7 @@ use crate::files::{Algorithm, DIGESTS, Digests, Object, Revision};
 
 /// Names in the metadata of the file: runs of equal parts, such as `3x5242880,1x7`, and the session that it came from.
 pub(super) const PART_SIZES: &str = "s3.parts";
-const SESSION: &str = "s3.upload";
+pub(super) const SESSION: &str = "s3.upload";
 
 /// Longer lists of sizes are stored as an empty text.
 const MAX_SIZES: usize = 600;
@@ -93,8 +93,8 @@ impl StoredPart {
     }
 }
 
-/// Returns the bytes of a part of a file, and the number of parts if it was uploaded in parts.
-pub(super) fn part_of(object: &Object, number: usize) -> Result<(Range<u64>, Option<usize>)> {
+/// Returns the sizes of the parts of a file; `None` if it was not uploaded in parts.
+pub(super) fn part_sizes(object: &Object) -> Result<Option<Vec<u64>>> {
     let run = |text: &str| {
         let (count, size) = text.split_once('x')?;
         Some(std::iter::repeat_n(
@@ -102,27 +102,33 @@ pub(super) fn part_of(object: &Object, number: usize) -> Result<(Range<u64>, Opt
             count.parse().ok()?,
         ))
     };
-    let runs = object.record.metadata.get(PART_SIZES);
-    let sizes = runs.map_or_else(
-        || vec![object.digests.size],
-        |runs| {
-            runs.split(',')
-                .filter_map(run)
-                .flatten()
-                .take(MAX_PARTS)
-                .collect()
-        },
-    );
+    let Some(runs) = object.record.metadata.get(PART_SIZES) else {
+        return Ok(None);
+    };
+    let sizes: Vec<u64> = runs
+        .split(',')
+        .filter_map(run)
+        .flatten()
+        .take(MAX_PARTS)
+        .collect();
     if sizes.iter().sum::<u64>() != object.digests.size {
         return Code::NotImplemented
             .fail("the sizes of this object's parts were not kept; read ranges instead");
     }
+    Ok(Some(sizes))
+}
+
+/// Returns the bytes of a part of a file, and the number of parts if it was uploaded in parts.
+pub(super) fn part_of(object: &Object, number: usize) -> Result<(Range<u64>, Option<usize>)> {
+    let sizes = part_sizes(object)?;
+    let count = sizes.as_ref().map(Vec::len);
+    let sizes = sizes.unwrap_or_else(|| vec![object.digests.size]);
     let (size, before) = sizes
         .get(..number)
         .and_then(<[_]>::split_last)
         .ok_or_else(|| Code::InvalidPart.with(format!("the object has {} parts", sizes.len())))?;
     let start = before.iter().sum();
-    Ok((start..start + size, runs.map(|_| sizes.len())))
+    Ok((start..start + size, count))
 }
 
 impl Call {

@@ -1,20 +1,59 @@
 //! Refuses the features of S3 that the gateway lacks.
 //!
-//! Ignoring a header could drop a lock or encryption. Ignoring a parameter could store an ACL as content, because
-//! `PUT /bucket/key?acl` would look like an upload. So all that is not listed here gets status 501.
+//! SDKs keep adding harmless headers, so unknown ones are ignored. But ignoring one could drop a lock or encryption, so whole
+//! families of them get status 501, including their future members. An unknown parameter may select another operation: an older
+//! gateway would take `PUT /bucket/key?acl` for an upload. So writes refuse those, and only reads ignore them.
+
+use axum::http::Method;
 
 use super::call::Call;
+use super::old_signature::is_part_of_link;
 use crate::failure::{Code, Result};
+use crate::files::Algorithm;
 
-/// Parameters that select an operation.
-const RESOURCES: &[&str] = &[
+pub(super) const ENCRYPTION: &str = "x-amz-server-side-encryption";
+pub(super) const AES256: &str = "AES256";
+
+/// Parameters that select an operation, whether or not the gateway has it.
+pub(super) const RESOURCES: &[&str] = &[
+    "abac",
+    "accelerate",
+    "acl",
+    "analytics",
+    "annotation",
+    "annotations",
+    "attributes",
+    "cors",
     "delete",
+    "encryption",
+    "intelligent-tiering",
+    "inventory",
+    "legal-hold",
+    "lifecycle",
     "location",
+    "logging",
+    "metadataConfiguration",
+    "metadataTable",
+    "metrics",
+    "notification",
+    "object-lock",
+    "ownershipControls",
+    "policy",
+    "policyStatus",
+    "publicAccessBlock",
+    "replication",
+    "requestPayment",
+    "restore",
+    "retention",
+    "select",
+    "session",
     "tagging",
+    "torrent",
     "uploadId",
     "uploads",
     "versioning",
     "versions",
+    "website",
 ];
 
 /// Parameters that are arguments of an operation.
@@ -39,89 +78,85 @@ const PARAMETERS: &[&str] = &[
     "x-id",
 ];
 
-/// Headers that may have any value, without their prefix `x-amz-`.
-const HEADERS: &[&str] = &[
-    "algorithm",
-    "api-version",
-    "checksum-algorithm",
-    "checksum-crc32",
-    "checksum-crc32c",
-    "checksum-crc64nvme",
-    "checksum-mode",
-    "checksum-sha1",
-    "checksum-sha256",
-    "checksum-type",
-    "content-sha256",
-    "copy-source",
-    "copy-source-if-match",
-    "copy-source-if-modified-since",
-    "copy-source-if-none-match",
-    "copy-source-if-unmodified-since",
-    "copy-source-range",
-    "credential",
-    "date",
-    "decoded-content-length",
-    "expires",
-    "mp-object-size",
-    "request-payer",
-    "sdk-checksum-algorithm",
-    "security-token",
-    "signature",
-    "signedheaders",
-    "tagging-directive",
-    "te",
-    "trailer",
-    "user-agent",
+/// A header is refused if its name contains one of these, unless [`check_header`] knows it.
+const REFUSED_FAMILIES: &[&str] = &[
+    "-encryption",
+    "-object-lock",
+    "-grant-",
+    "-if-",
+    "-expected-",
+    "-rename-",
+    "-write-offset",
+    "-checksum",
+    "-redirect-",
 ];
 
 /// Checks a request, and returns the parameter that selects its operation; empty if there is none.
 pub(super) fn resource_of(call: &Call) -> Result<&str> {
-    for (header, value) in &call.request.headers {
-        if let Some(name) = header.as_str().strip_prefix("x-amz-")
-            && !is_supported_header(name, value.as_bytes())
-        {
-            return Code::NotImplemented.fail(format!("the header {header}, or its value, is not supported"));
-        }
+    let is_read = matches!(call.request.method, Method::GET | Method::HEAD);
+    if is_read && call.header(ENCRYPTION).is_some() {
+        return Code::InvalidArgument.fail(format!("only writes take the header {ENCRYPTION}"));
+    }
+    for (name, value) in &call.request.headers {
+        check_header(name.as_str(), value.as_bytes(), call.files.gateway.encrypts())?;
     }
     let mut resource = "";
     for (name, value) in &call.query {
-        // A second resource is refused like an unknown parameter.
-        if resource.is_empty() && RESOURCES.contains(&name.as_str()) {
-            resource = name;
-        } else if !is_supported_parameter(name, value) {
-            return Code::NotImplemented.fail(format!("the parameter {name} is not supported"));
+        let is_supported = match name.as_str() {
+            _ if RESOURCES.contains(&name.as_str()) => std::mem::replace(&mut resource, name).is_empty(),
+            // `null` is the only version in a bucket without versioning.
+            "versionId" => value == "null",
+            _ => is_read || is_argument(name),
+        };
+        if !is_supported {
+            return Code::NotImplemented.fail(format!("the parameter {name} is not supported here"));
         }
     }
     Ok(resource)
 }
 
-/// Clients send some headers by default. Those pass with the values that describe what the gateway does anyway.
-fn is_supported_header(name: &str, value: &[u8]) -> bool {
+/// Checks a header, or a field of a form. Some pass only with the values that describe what the gateway does anyway.
+pub(super) fn check_header(header: &str, value: &[u8], encrypts: bool) -> Result<()> {
+    let Some(name) = header.strip_prefix("x-amz-") else {
+        return Ok(());
+    };
     let is_one_of = |accepted: &[&str]| {
         accepted
             .iter()
             .any(|text| value.eq_ignore_ascii_case(text.as_bytes()))
     };
-    match name {
-        "acl" => is_one_of(&["", "private", "bucket-owner-full-control"]),
-        "bucket-object-lock-enabled" => is_one_of(&["false"]),
-        "metadata-directive" => is_one_of(&["COPY", "REPLACE"]),
+    let is_supported = match name {
+        "server-side-encryption" if !encrypts && value == AES256.as_bytes() => {
+            return Code::NotImplemented
+                .fail("this gateway does not encrypt; start it with --encryption-key");
+        }
+        "server-side-encryption" => value == AES256.as_bytes(),
+        "server-side-encryption-bucket-key-enabled" | "bucket-object-lock-enabled" => is_one_of(&["false"]),
+        "acl" => is_one_of(&["", "private", "public-read", "bucket-owner-full-control"]),
+        "metadata-directive" | "tagging-directive" => is_one_of(&["COPY", "REPLACE"]),
         "object-ownership" => is_one_of(&["BucketOwnerEnforced"]),
-        "storage-class" => is_one_of(&["STANDARD"]),
-        "tagging" => value.is_empty(),
-        // There are no locks to bypass.
-        "bypass-governance-retention" => true,
-        _ => name.starts_with("meta-") || HEADERS.contains(&name),
+        "storage-class" => is_one_of(&["", "STANDARD"]),
+        "checksum-algorithm"
+        | "checksum-mode"
+        | "checksum-type"
+        | "sdk-checksum-algorithm"
+        | "copy-source-if-match"
+        | "copy-source-if-modified-since"
+        | "copy-source-if-none-match"
+        | "copy-source-if-unmodified-since" => true,
+        _ if name.starts_with("meta-") => true,
+        _ if name.starts_with("checksum-") => Algorithm::ALL.iter().any(|known| known.header() == header),
+        _ => !REFUSED_FAMILIES.iter().any(|family| header.contains(family)),
+    };
+    if !is_supported {
+        return Code::NotImplemented.fail(format!("the header {header}, or its value, is not supported"));
     }
+    Ok(())
 }
 
-fn is_supported_parameter(name: &str, value: &str) -> bool {
-    // `null` is the only version in a bucket without versioning.
-    if name == "versionId" {
-        return value == "null";
-    }
+fn is_argument(name: &str) -> bool {
     let sets_response_header = name.starts_with("response-");
     // `Call` has copied these to the headers, so they have been checked there.
     let is_request_header = name.to_lowercase().starts_with("x-amz-");
-    sets_response_header || is_request_header || PARAMETERS.contains(&name)
+    sets_response_header || is_request_header || is_part_of_link(name) || PARAMETERS.contains(&name)
 }

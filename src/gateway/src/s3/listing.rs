@@ -138,11 +138,11 @@ impl Call {
                 Some(self.encoded(text))
             }
         };
-        // Clients do not decode this field of the first format.
-        let prefix = if has_tokens || has_versions {
+        let prefix = if has_tokens || has_versions || self.encoding().is_none() {
             self.encoded(prefix)
         } else {
-            prefix.to_owned()
+            // Only some clients decode this field of the first format, so it escapes only what decoding would change.
+            prefix.replace('%', "%25").replace('+', "%2B")
         };
         let mut xml = Xml::default()
             .text("Name", &self.bucket)

@@ -1,14 +1,24 @@
-//! The S3 API, with path-style addresses. An object is the file `BUCKET/KEY`.
+//! The S3 API. An object is the file `BUCKET/KEY`.
 
+mod acl;
+mod address;
+mod attributes;
 mod buckets;
 mod call;
 mod chunked;
 mod completion;
+mod copy;
+mod cors;
 mod features;
+mod form;
+mod lifecycle;
 mod listing;
 mod multipart;
 mod objects;
+mod old_signature;
+mod settings;
 mod signature;
+mod tags;
 #[cfg(test)]
 mod tests;
 mod xml;
@@ -19,12 +29,16 @@ use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::State;
 use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 
-use crate::failure::{Code, Result};
+use crate::failure::{Code, Failure, Result};
 use crate::gateway::Gateway;
+pub(crate) use address::S3Hosts;
 use call::Call;
+use cors::CrossOrigin;
 use xml::Xml;
 
 pub(crate) fn router() -> Router<Arc<Gateway>> {
@@ -35,67 +49,142 @@ async fn serve(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) 
     let id = format!("{:016X}", rand::random::<u64>());
     let waits = request.headers.contains_key("expect");
     let is_empty = body.is_end_stream();
-    let response = answer(&gateway, request, body).await.unwrap_or_else(|failure| {
-        let code = if failure.code == Code::Unauthenticated {
-            Code::InvalidAccessKeyId
-        } else {
-            failure.code
-        };
-        let error = Xml::default()
-            .text("Code", format!("{code:?}"))
-            .text("Message", &failure.message)
-            .text("RequestId", &id);
-        failure.respond(
-            code.status(),
-            ([("content-type", xml::TYPE)], error.into_document("Error")),
-        )
-    });
+    let page = CrossOrigin::of(&gateway, &request);
+    let response = if request.method == Method::OPTIONS {
+        cors::preflight(page)
+            .await
+            .unwrap_or_else(|failure| error(failure, &id))
+    } else {
+        // A page must be able to read errors too.
+        let (permission, answer) = tokio::join!(cors::permission(page), answer(&gateway, request, body));
+        (permission, answer.unwrap_or_else(|failure| error(failure, &id))).into_response()
+    };
     // After a response without `100 Continue`, the AWS CLI takes its status for that of all later ones on the connection.
     let close = if waits && (is_empty || !response.status().is_success()) {
         Some([("connection", "close")])
     } else {
         None
     };
-    ([("x-amz-request-id", id)], close, response).into_response()
+    (
+        [("x-amz-request-id", id)],
+        [("vary", cors::VARY)],
+        close,
+        response,
+    )
+        .into_response()
+}
+
+fn error(failure: Failure, request_id: &str) -> Response {
+    let code = if failure.code == Code::Unauthenticated {
+        Code::InvalidAccessKeyId
+    } else {
+        failure.code
+    };
+    let error = Xml::default()
+        .text("Code", format!("{code:?}"))
+        .text("Message", &failure.message)
+        .text("RequestId", request_id);
+    failure.respond(
+        code.status(),
+        ([("content-type", xml::TYPE)], error.into_document("Error")),
+    )
 }
 
 async fn answer(gateway: &Arc<Gateway>, request: Parts, body: Body) -> Result<Response> {
+    if form::is_form(&request) {
+        return form::upload(gateway, request, body).boxed().await;
+    }
+    if !call::is_signed(&request) {
+        return read_public(gateway, request).boxed().await;
+    }
     let call = Call::new(gateway, request).await?;
-    let method = call.request.method.as_str();
     let resource = features::resource_of(&call)?;
-    let unsupported = || Code::NotImplemented.fail(format!("{method} is not supported for this resource"));
     let operation = match (call.bucket.as_str(), call.key.as_str()) {
-        ("", "") if (method, resource) == ("GET", "") => call.list_buckets().boxed(),
-        ("", _) => {
-            return Code::MethodNotAllowed
-                .fail("the path must start with a bucket; use path-style addresses");
-        }
-        (_, "") => match (method, resource) {
-            ("PUT", "") => call.create_bucket(body).boxed(),
-            ("DELETE", "") => call.delete_bucket().boxed(),
-            ("HEAD", "") | ("GET", "location") => call.empty_setting("LocationConstraint").boxed(),
-            ("GET", "versioning") => call.empty_setting("VersioningConfiguration").boxed(),
-            ("GET", "" | "versions") => call.list_objects().boxed(),
-            ("GET", "uploads") => call.list_uploads().boxed(),
-            ("POST", "delete") => call.delete_objects(body).boxed(),
-            _ => return unsupported(),
-        },
-        _ => match (method, resource) {
-            ("GET" | "HEAD", "") => call.get_object().boxed(),
-            ("PUT", "") if call.parameter("partNumber").is_some() => {
-                return Code::InvalidArgument.fail("a part needs an uploadId");
-            }
-            ("PUT", "") if call.header(objects::COPY_SOURCE).is_some() => call.copy_object().boxed(),
-            ("PUT", "") => call.put_object(body).boxed(),
-            ("DELETE", "") => call.delete_object().boxed(),
-            ("GET", "tagging") => call.get_tags().boxed(),
-            ("POST", "uploads") => call.create_upload().boxed(),
-            ("PUT", "uploadId") => call.put_part(body).boxed(),
-            ("GET", "uploadId") => call.list_parts().boxed(),
-            ("POST", "uploadId") => call.complete_upload(body).boxed(),
-            ("DELETE", "uploadId") => call.abort_upload().boxed(),
-            _ => return unsupported(),
-        },
+        ("", "") if call.request.method == Method::GET && resource.is_empty() => call.list_buckets().boxed(),
+        ("", _) => return Err(address::lacks_bucket()),
+        (_, "") => bucket_operation(&call, resource, body)?,
+        _ => object_operation(&call, resource, body)?,
     };
+    call.check_canned_acl().await?;
     operation.await
+}
+
+/// Answers a request without a signature.
+async fn read_public(gateway: &Arc<Gateway>, request: Parts) -> Result<Response> {
+    let unsigned = || Code::AccessDenied.with("S3 requests need a signature, except to read a public object");
+    if !matches!(request.method, Method::GET | Method::HEAD) {
+        return Err(unsigned());
+    }
+    let call = Call::public(gateway, request)?;
+    // Anyone could otherwise make a link that shows an object as another type.
+    let sets_headers = call.query.keys().any(|name| name.starts_with("response-"));
+    if call.key.is_empty() || sets_headers || !features::resource_of(&call)?.is_empty() {
+        return Err(unsigned());
+    }
+    call.get_object().await.map_err(|failure| match failure.code {
+        Code::AccessDenied | Code::Unauthenticated => unsigned(),
+        _ => failure,
+    })
+}
+
+type Operation<'c> = BoxFuture<'c, Result<Response>>;
+
+fn bucket_operation<'c>(call: &'c Call, resource: &'c str, body: Body) -> Result<Operation<'c>> {
+    Ok(match (call.request.method.as_str(), resource) {
+        ("PUT", "") => call.create_bucket(body).boxed(),
+        ("DELETE", "") => call.delete_bucket().boxed(),
+        ("HEAD", "") | ("GET", "location") => call.locate_bucket().boxed(),
+        ("GET", "" | "versions") => call.list_objects().boxed(),
+        ("GET", "uploads") => call.list_uploads().boxed(),
+        ("POST", "delete") => call.delete_objects(body).boxed(),
+        ("GET", "acl") => call.get_acl().boxed(),
+        ("PUT", "acl") => call.put_acl(body).boxed(),
+        ("GET", "cors") => call.get_cors().boxed(),
+        ("PUT", "cors") => call.put_cors(body).boxed(),
+        ("DELETE", "cors") => call.delete_cors().boxed(),
+        ("GET", "lifecycle") => call.get_lifecycle().boxed(),
+        ("PUT", "lifecycle") => call.put_lifecycle(body).boxed(),
+        ("DELETE", "lifecycle") => call.delete_lifecycle().boxed(),
+        ("GET" | "DELETE", _) => call.fixed_setting(resource).boxed(),
+        _ => return Err(call.unsupported(resource)),
+    })
+}
+
+fn object_operation<'c>(call: &'c Call, resource: &str, body: Body) -> Result<Operation<'c>> {
+    let encrypts = call.files.gateway.encrypts();
+    let storing = |operation: Operation<'c>| {
+        let announce = move |response| with_encryption(response, encrypts);
+        operation.map(move |answer| answer.map(announce)).boxed()
+    };
+    Ok(match (call.request.method.as_str(), resource) {
+        ("GET" | "HEAD", "") => call.get_object().boxed(),
+        ("PUT", "") if call.parameter("partNumber").is_some() => {
+            return Code::InvalidArgument.fail("a part needs an uploadId");
+        }
+        ("PUT", "") if call.header(copy::COPY_SOURCE).is_some() => call.copy_object().boxed(),
+        ("PUT", "") => storing(call.put_object(body).boxed()),
+        ("DELETE", "") => call.delete_object().boxed(),
+        ("GET", "acl") => call.get_acl().boxed(),
+        ("PUT", "acl") => call.put_acl(body).boxed(),
+        ("GET", "attributes") => call.get_attributes().boxed(),
+        ("GET", "legal-hold" | "retention") => call.get_lock().boxed(),
+        ("GET", "tagging") => call.get_tags().boxed(),
+        ("PUT", "tagging") => call.put_tags(body).boxed(),
+        ("DELETE", "tagging") => call.delete_tags().boxed(),
+        ("POST", "uploads") => storing(call.create_upload().boxed()),
+        ("PUT", "uploadId") => storing(call.put_part(body).boxed()),
+        ("GET", "uploadId") => call.list_parts().boxed(),
+        ("POST", "uploadId") => storing(call.complete_upload(body).boxed()),
+        ("DELETE", "uploadId") => call.abort_upload().boxed(),
+        _ => return Err(call.unsupported(resource)),
+    })
+}
+
+/// Says in a response that its object is stored encrypted, if it is.
+fn with_encryption(mut response: Response, is_encrypted: bool) -> Response {
+    if is_encrypted {
+        let algorithm = HeaderValue::from_static(features::AES256);
+        response.headers_mut().insert(features::ENCRYPTION, algorithm);
+    }
+    response
 }

@@ -14,12 +14,11 @@ use zephyrfs_proto::coordinator::{AbortUploadRequest, ComposeFileRequest, FileSo
 
 use super::buckets::no_content;
 use super::call::{Call, id_of, key_of};
-use super::objects::{CALLS, COPY_SOURCE, headers_of};
+use super::copy::COPY_SOURCE;
+use super::objects::{CALLS, headers_of};
 use super::xml::Xml;
 use crate::failure::{Code, Failure, Result, found};
-use crate::files::{
-    Algorithm, CallerFiles, Expected, Incoming, Object, Revision, WriteTarget, describe, ranges, set,
-};
+use crate::files::{Algorithm, CallerFiles, Incoming, Object, Revision, WriteTarget, ranges, set};
 
 /// The coordinator puts the first text before the name of a part, and the gateway the second one before the id of a session.
 const PART: &str = "part-";
@@ -208,7 +207,7 @@ impl Call {
         );
         let mut ending = Ending {
             product: Product::Part(format!("{SESSION}{id}")),
-            ..describe(&self.request.headers)?
+            ..self.describe()?
         };
         let mut headers = HeaderMap::new();
         if let Some(algorithm) = self
@@ -301,17 +300,9 @@ impl Call {
     async fn copied_part(&self, algorithm: Option<Algorithm>) -> Result<(u64, Incoming)> {
         let source = self.source().await?;
         let range = ranges::to_copy(&self.request.headers, source.digests.size)?;
-        let size = range.end - range.start;
         Ok((
-            size,
-            Incoming::new(
-                self.files.read(&source, range),
-                Expected {
-                    size: Some(size),
-                    algorithm,
-                    ..Expected::default()
-                },
-            ),
+            range.end - range.start,
+            self.content_of(&source, range, algorithm),
         ))
     }
 

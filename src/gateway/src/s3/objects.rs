@@ -1,4 +1,4 @@
-//! Reads, writes, copies and deletes objects.
+//! Reads, writes and deletes objects.
 
 #[cfg(test)]
 mod tests;
@@ -10,20 +10,19 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
 use serde::Deserialize;
-use zephyrfs_client::proxy::{Condition, NameRules};
-use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
+use zephyrfs_client::proxy::{Condition, Ending, NameRules};
 use zephyrfs_proto::rest::UploadChecks;
 
-use super::call::{Call, id_of, split};
-use super::completion::{PART_SIZES, part_of};
+use super::call::{Call, id_of};
+use super::completion::part_of;
 use super::listing::MAX_PAGE;
+use super::tags::Tags;
+use super::with_encryption;
 use super::xml::Xml;
 use crate::failure::{Code, Result, found};
 use crate::files::{
-    CONTENT_HEADERS, Conditions, DIGESTS, Digests, Object, Revision, WriteTarget, describe, set,
+    CONTENT_HEADERS, Conditions, Digests, Incoming, Object, Revision, WriteTarget, check_size, describe, set,
 };
-
-pub(super) const COPY_SOURCE: &str = "x-amz-copy-source";
 
 /// Calls to the coordinator that one request makes at the same time.
 pub(super) const CALLS: usize = 16;
@@ -49,22 +48,18 @@ pub(super) fn headers_of(digests: &Digests) -> Result<HeaderMap> {
     set(&mut headers, "etag", &digests.quoted())?;
     if let Some(checksum) = &digests.checksum {
         set(&mut headers, &checksum.algorithm.header(), &checksum.value)?;
-        let kind = if checksum.value.contains('-') {
-            "COMPOSITE"
-        } else {
-            "FULL_OBJECT"
-        };
-        set(&mut headers, "x-amz-checksum-type", kind)?;
+        set(&mut headers, "x-amz-checksum-type", checksum.kind())?;
     }
     Ok(headers)
 }
 
 impl Call {
-    async fn open(&self, bucket: &str, key: &str) -> Result<Arc<Object>> {
+    pub(super) async fn open(&self, bucket: &str, key: &str) -> Result<Arc<Object>> {
         let opened = self.files.open(&id_of(bucket, key), Revision::Current).await;
-        if opened
-            .as_ref()
-            .is_err_and(|failure| failure.code == Code::NoSuchKey)
+        if !self.files.is_public()
+            && opened
+                .as_ref()
+                .is_err_and(|failure| failure.code == Code::NoSuchKey)
         {
             self.require_bucket(bucket).await?;
         }
@@ -101,18 +96,29 @@ impl Call {
                 set(response.headers_mut(), name, value)?;
             }
         }
-        Ok(response)
+        let tags = Tags::of(&object.record).len();
+        if tags > 0 {
+            set(response.headers_mut(), "x-amz-tagging-count", &tags.to_string())?;
+        }
+        Ok(with_encryption(response, object.is_encrypted()))
     }
 
-    /// The AWS CLI reads them before it copies.
-    pub(super) async fn get_tags(&self) -> Result<Response> {
-        self.open(&self.bucket, &self.key).await?;
-        self.answer("Tagging", Xml::default().text("TagSet", "")).await
+    /// Returns the type, the metadata and the tags of a new object.
+    pub(super) fn describe(&self) -> Result<Ending> {
+        let mut ending = describe(&self.request.headers)?;
+        self.stated_tags()?.add_to(&mut ending.metadata);
+        check_size(&ending)?;
+        Ok(ending)
     }
 
     pub(super) async fn put_object(&self, body: Body) -> Result<Response> {
-        let mut target = WriteTarget::at_start(self.id(), describe(&self.request.headers)?);
-        let mut content = self.content(body, self.checksum()?, None)?;
+        let content = self.content(body, self.checksum()?, None)?;
+        let digests = self.store_object(content).await?;
+        Ok(headers_of(&digests)?.into_response())
+    }
+
+    pub(super) async fn store_object(&self, mut content: Incoming) -> Result<Digests> {
+        let mut target = WriteTarget::at_start(self.id(), self.describe()?);
         let conditions = Conditions::of(&self.request.headers, "");
         let checks = UploadChecks {
             used_prefix: Some(id_of(&self.bucket, "")),
@@ -126,83 +132,7 @@ impl Call {
             target.ending.condition = self.check_write().await?;
             self.files.store(target, content).await?
         };
-        Ok(headers_of(&stored.digests)?.into_response())
-    }
-
-    /// Returns the object to copy, if it meets the conditions.
-    pub(super) async fn source(&self) -> Result<Arc<Object>> {
-        let path = self.header(COPY_SOURCE).unwrap_or_default();
-        let (path, version) = path.split_once("?versionId=").unwrap_or((path, "null"));
-        if version != "null" {
-            return Code::NotImplemented.fail("buckets have no versions");
-        }
-        let (bucket, key) = split(path)?;
-        if key.is_empty() {
-            return Code::InvalidArgument.fail("the source must be BUCKET/KEY");
-        }
-        let source = self.open(&bucket, &key).await?;
-        let is_wanted = Conditions::of(&self.request.headers, "x-amz-copy-source-")
-            .check_read(&source.digests.etag, source.record.written_at)?;
-        if is_wanted {
-            Ok(source)
-        } else {
-            Code::PreconditionFailed.fail("the source has not changed")
-        }
-    }
-
-    pub(super) async fn copy_object(&self) -> Result<Response> {
-        self.require_bucket(&self.bucket).await?;
-        let source = self.source().await?;
-        let record = &source.record;
-        let kept = source
-            .digests
-            .checksum
-            .as_ref()
-            .map(|checksum| checksum.algorithm.name());
-        if self
-            .header("x-amz-checksum-algorithm")
-            .is_some_and(|name| Some(name) != kept)
-            || self.header("x-amz-copy-source-range").is_some()
-        {
-            return Code::NotImplemented.fail("a copy has the whole content and the checksum of its source");
-        }
-        let sources = vec![FileSource {
-            file_id: record.file_id.clone(),
-            file_hash: Some(record.file_hash.clone()),
-            ..FileSource::default()
-        }];
-        let mut copy = ComposeFileRequest {
-            file_id: self.id(),
-            sources,
-            replaces: self.check_write().await?.into_field(),
-            ..ComposeFileRequest::default()
-        };
-        if self
-            .header("x-amz-metadata-directive")
-            .is_some_and(|directive| directive.eq_ignore_ascii_case("replace"))
-        {
-            let new = describe(&self.request.headers)?;
-            copy.content_type = new.content_type;
-            copy.metadata = new.metadata;
-            copy.clear_metadata = true;
-            copy.metadata.extend(
-                record
-                    .metadata
-                    .clone()
-                    .into_iter()
-                    .filter(|(name, _)| name == DIGESTS || name == PART_SIZES),
-            );
-        } else if copy.file_id == record.file_id {
-            return Code::InvalidRequest.fail("a copy to the same key must replace the metadata");
-        }
-        self.files.compose(&copy).await?;
-        self.answer(
-            "CopyObjectResult",
-            Xml::default()
-                .digests(&source.digests)
-                .time("LastModified", chrono::Utc::now().timestamp()),
-        )
-        .await
+        Ok(stored.digests)
     }
 
     pub(super) async fn delete_object(&self) -> Result<Response> {

@@ -19,7 +19,7 @@ use percent_encoding::{percent_decode_str, percent_encode, utf8_percent_encode};
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 
-use crate::failure::{Code, Result};
+use crate::failure::{Code, Failure, Result};
 use crate::files::{COMPONENT, PATH, text};
 use crate::secrets::MAX_LINK_SECONDS;
 
@@ -28,13 +28,13 @@ const REQUEST_ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const FRAME_ALGORITHM: &str = "AWS4-HMAC-SHA256-PAYLOAD";
 const TRAILER_ALGORITHM: &str = "AWS4-HMAC-SHA256-TRAILER";
 
-const PAYLOAD_HEADER: &str = "x-amz-content-sha256";
+pub(super) const PAYLOAD_HEADER: &str = "x-amz-content-sha256";
 
 /// The payload of a request whose signature does not cover its body.
 pub(super) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
 /// Seconds by which the clocks may differ.
-const MAX_SKEW: i64 = 900;
+pub(super) const MAX_SKEW: i64 = 900;
 
 /// The place of a signature's fields.
 enum Fields<'r> {
@@ -90,13 +90,12 @@ impl<'r> Claim<'r> {
     pub(super) fn of(request: &'r Parts, query: &'r HashMap<String, String>) -> Result<Self> {
         let fields = Fields::of(request, query);
         let algorithm = fields.algorithm();
-        let is_version_2_link = query.contains_key("AWSAccessKeyId");
-        if algorithm.is_none() && !is_version_2_link {
+        if algorithm.is_none() {
             return Code::AccessDenied.fail("S3 requests need a signature");
         }
         if algorithm != Some(REQUEST_ALGORITHM) {
             return Code::NotImplemented
-                .fail("only Signature Version 4 is supported; in boto3, set signature_version to s3v4");
+                .fail("use Signature Version 4; only links and forms may have version 2");
         }
         match Self::parse(request, &fields) {
             Some(claim) if claim.has_valid_scope() => Ok(claim),
@@ -125,14 +124,8 @@ impl<'r> Claim<'r> {
         })
     }
 
-    /// The scope limits a derived key to one day and one service.
     fn has_valid_scope(&self) -> bool {
-        let Some(day) = self.time.get(.."YYYYMMDD".len()) else {
-            return false;
-        };
-        self.scope.starts_with(day)
-            && self.scope.ends_with("/s3/aws4_request")
-            && self.scope.split('/').count() == 4
+        is_valid_scope(self.scope, self.time)
     }
 
     /// Checks the request's signature. The caller must still check the body against the result.
@@ -238,6 +231,33 @@ impl<'r> Claim<'r> {
     }
 }
 
+/// The scope limits a derived key to one day and one service.
+fn is_valid_scope(scope: &str, time: &str) -> bool {
+    let Some(day) = time.get(.."YYYYMMDD".len()) else {
+        return false;
+    };
+    scope.starts_with(day) && scope.ends_with("/s3/aws4_request") && scope.split('/').count() == 4
+}
+
+/// Checks the signature of the policy of a form. That text is in Base64, so it cannot pass as that of a request.
+pub(super) fn check_policy(
+    secret: &str,
+    scope: &str,
+    time: &str,
+    policy: &str,
+    signature: &str,
+) -> Result<()> {
+    if !is_valid_scope(scope, time) {
+        return Code::AccessDenied.fail("x-amz-credential is not for S3 and the day of x-amz-date");
+    }
+    SigningKey::derive(secret, time, scope).check_text(policy, signature)
+}
+
+pub(super) fn wrong_signature() -> Failure {
+    Code::SignatureDoesNotMatch
+        .with("the signature is wrong; check the secret, and that no proxy changes the host or the path")
+}
+
 /// Reduces each run of whitespace to one space.
 fn canonical_value(value: &HeaderValue) -> String {
     let text = String::from_utf8_lossy(value.as_bytes());
@@ -295,14 +315,13 @@ impl SigningKey {
     /// Checks the signature of a "string to sign": the algorithm, the time, the scope, and then these lines.
     fn check(&self, algorithm: &str, lines: &[&str], signature: &str) -> Result<()> {
         let string_to_sign = [algorithm, &self.time, &self.scope, &lines.join("\n")].join("\n");
+        self.check_text(&string_to_sign, signature)
+    }
+
+    fn check_text(&self, text: &str, signature: &str) -> Result<()> {
         // Text that is not hexadecimal becomes an empty signature, which never matches.
         let signature = HEXLOWER.decode(signature.as_bytes()).unwrap_or_default();
-        if hmac::verify(&self.hmac, string_to_sign.as_bytes(), &signature).is_err() {
-            return Code::SignatureDoesNotMatch.fail(
-                "the signature is wrong; check the secret, and that no proxy changes the host or the path",
-            );
-        }
-        Ok(())
+        hmac::verify(&self.hmac, text.as_bytes(), &signature).map_err(|_| wrong_signature())
     }
 }
 
@@ -319,6 +338,10 @@ pub(super) struct SignatureChain {
 }
 
 impl SignatureChain {
+    pub(super) fn region(&self) -> &str {
+        self.key.scope.split('/').nth(1).unwrap_or_default()
+    }
+
     pub(super) fn check_frame(&mut self, content_hash: &[u8], signature: &str) -> Result<()> {
         // The format has a line for the hash of a frame's headers, but frames of S3 have none.
         let headers_hash = sha256_hex(b"");

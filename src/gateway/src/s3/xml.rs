@@ -10,12 +10,38 @@ pub(super) const TYPE: &str = "application/xml";
 
 const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
 const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
+const SCHEMA_NAMESPACE: &str = "http://www.w3.org/2001/XMLSchema-instance";
+
+pub(super) const OWNER: &str = "zephyrfs";
 
 /// A sequence of elements. Each method appends to it. Values are escaped, but the names of elements are not.
 #[derive(Default)]
 pub(super) struct Xml(String);
 
 impl Xml {
+    /// Returns text as the whole content of an element.
+    pub(super) fn content(text: &str) -> Self {
+        Self(escape(text.to_owned()))
+    }
+
+    /// Appends one element of this name for each text.
+    pub(super) fn texts(self, name: &str, values: &[String]) -> Self {
+        values.iter().fold(self, |xml, value| xml.text(name, value))
+    }
+
+    /// Appends the grant of a permission. Clients tell the kinds of grantees by an attribute.
+    pub(super) fn grant(self, kind: &str, grantee: Self, permission: &str) -> Self {
+        let Self(grantee) = grantee;
+        let grantee =
+            format!(r#"<Grantee xmlns:xsi="{SCHEMA_NAMESPACE}" xsi:type="{kind}">{grantee}</Grantee>"#);
+        self.group("Grant", Self(grantee).text("Permission", permission))
+    }
+
+    /// Returns the fields of the one user that owns everything. Files have no owners, but some clients need one.
+    pub(super) fn user() -> Self {
+        Self::default().text("ID", OWNER).text("DisplayName", OWNER)
+    }
+
     /// Appends an element that contains other elements.
     pub(super) fn group(self, name: &str, children: Self) -> Self {
         let Self(markup) = children;
@@ -57,12 +83,8 @@ impl Xml {
         xml.text(&name, &checksum.value)
     }
 
-    /// Files have no owners, but some clients need one.
     pub(super) fn owner(self, name: &str) -> Self {
-        let owner = Self::default()
-            .text("ID", "zephyrfs")
-            .text("DisplayName", "zephyrfs");
-        self.group(name, owner)
+        self.group(name, Self::user())
     }
 
     pub(super) fn into_document(self, root: &str) -> String {

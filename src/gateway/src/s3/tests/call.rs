@@ -12,7 +12,8 @@ use super::client::{
 };
 use crate::failure::{Code, Result};
 use crate::files::{Algorithm, Checksum};
-use crate::s3::call::{Call, id_of, key_of, split};
+use crate::s3::address::split;
+use crate::s3::call::{Call, id_of, key_of};
 use crate::testing::{OfflineGateway, for_all, outcome};
 
 /// A content, and headers with its checksums.

@@ -3,7 +3,7 @@ use crate::s3::features::resource_of;
 use crate::testing::{OfflineGateway, outcome};
 
 #[tokio::test]
-async fn query_selects_one_resource_and_has_only_known_parameters() {
+async fn write_selects_one_resource_and_has_only_known_parameters() {
     const REFUSED: Result<&str, Code> = Err(Code::NotImplemented);
     let offline = OfflineGateway::new();
     for (query, expected) in [
@@ -26,17 +26,30 @@ async fn query_selects_one_resource_and_has_only_known_parameters() {
         ("versioning", Ok("versioning")),
         ("versions&version-id-marker=", Ok("versions")),
         ("versionId=3", REFUSED),
-        ("acl", REFUSED),
-        ("policy", REFUSED),
+        ("acl", Ok("acl")),
+        ("policy", Ok("policy")),
         ("upload", REFUSED),
         ("Uploads", REFUSED),
         ("=1", REFUSED),
         ("uploads&acl", REFUSED),
         ("uploads&delete", REFUSED),
         // A parameter cannot bring in a header that is not supported.
-        ("x-amz-acl=public-read", REFUSED),
+        ("x-amz-acl=public-read-write", REFUSED),
     ] {
-        let call = offline.call(&format!("GET /b?{query}"), &[]).await.unwrap();
+        let call = offline.call(&format!("PUT /b?{query}"), &[]).await.unwrap();
+        assert_eq!(outcome(resource_of(&call)), expected, "{query}");
+    }
+}
+
+#[tokio::test]
+async fn read_ignores_unknown_parameters_but_not_unsupported_operations() {
+    let offline = OfflineGateway::new();
+    for (query, expected) in [
+        ("new-option=1", Ok("")),
+        ("torrent&new-option", Ok("torrent")),
+        ("versionId=3", Err(Code::NotImplemented)),
+    ] {
+        let call = offline.call(&format!("GET /b/k?{query}"), &[]).await.unwrap();
         assert_eq!(outcome(resource_of(&call)), expected, "{query}");
     }
 }
@@ -60,6 +73,10 @@ async fn headers_that_ask_for_what_the_gateway_does_are_accepted() {
         "x-amz-checksum-mode: ENABLED",
         "x-amz-copy-source-if-none-match: *",
         "x-amz-user-agent: sdk",
+        "x-amz-object-annotation-directive: EXCLUDE",
+        "x-amz-something-new: 1",
+        "x-amz-meta-encryption-if-any: 1",
+        "x-amz-server-side-encryption: AES256",
     ] {
         let call = offline.call("PUT /b/k", &[header]).await.unwrap();
         assert_eq!(outcome(resource_of(&call)), Ok(""), "{header}");
@@ -70,20 +87,23 @@ async fn headers_that_ask_for_what_the_gateway_does_are_accepted() {
 async fn headers_that_ask_for_more_are_refused() {
     let offline = OfflineGateway::new();
     for header in [
-        "x-amz-acl: public-read",
+        "x-amz-acl: public-read-write",
         "x-amz-grant-read: id=1",
         "x-amz-storage-class: GLACIER",
-        "x-amz-tagging: a=b",
+        "x-amz-rename-source: a",
+        "x-amz-if-match-size: 1",
+        "x-amz-copy-source-if-new: 1",
+        "x-amz-expected-bucket-owner: 1",
         "x-amz-metadata-directive: MERGE",
         "x-amz-object-ownership: ObjectWriter",
         "x-amz-bucket-object-lock-enabled: true",
         "x-amz-object-lock-mode: COMPLIANCE",
-        "x-amz-server-side-encryption: AES256",
+        "x-amz-server-side-encryption: aws:kms",
+        "x-amz-copy-source-server-side-encryption-customer-key: a2V5",
         "x-amz-server-side-encryption-customer-key: a2V5",
         "x-amz-write-offset-bytes: 1",
         "x-amz-checksum-md5: AAAA",
         "x-amz-checksum: 1",
-        "x-amz-: 1",
     ] {
         let call = offline.call("PUT /b/k", &[header]).await.unwrap();
         assert_eq!(outcome(resource_of(&call)), Err(Code::NotImplemented), "{header}");
@@ -93,7 +113,7 @@ async fn headers_that_ask_for_more_are_refused() {
 #[tokio::test]
 async fn every_value_of_a_repeated_header_must_be_supported() {
     let offline = OfflineGateway::new();
-    let headers = ["x-amz-acl: private", "x-amz-acl: public-read"];
+    let headers = ["x-amz-acl: private", "x-amz-acl: public-read-write"];
     let call = offline.call("PUT /b/k", &headers).await.unwrap();
     assert_eq!(outcome(resource_of(&call)), Err(Code::NotImplemented));
 }

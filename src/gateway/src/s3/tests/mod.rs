@@ -3,5 +3,7 @@ mod call;
 mod chunked;
 mod client;
 mod features;
+mod form;
+mod rules;
 mod signature;
 mod xml;

@@ -107,7 +107,7 @@ fn other_kinds_of_authentication_are_refused() {
         ),
         ("GET /b", &["authorization: Bearer token"], Code::NotImplemented),
         ("GET /b", &["authorization: "], Code::NotImplemented),
-        ("GET /b?AWSAccessKeyId=id&Signature=00", &[], Code::NotImplemented),
+        ("GET /b?AWSAccessKeyId=id&Signature=00", &[], Code::AccessDenied),
         (
             "GET /b?X-Amz-Algorithm=AWS4-ECDSA-P256-SHA256",
             &[],

@@ -1,0 +1,155 @@
+//! Access control lists. None is stored: they show what the policy of a folder says, and only an equal one can be written.
+
+use axum::body::Body;
+use axum::http::Method;
+use axum::response::{IntoResponse as _, Response};
+use serde::Deserialize;
+
+use super::call::Call;
+use super::xml::{OWNER, Xml};
+use crate::failure::{Code, Failure, Result};
+
+const EVERYBODY: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
+
+#[derive(Deserialize)]
+struct AccessControlPolicy {
+    #[serde(rename = "AccessControlList")]
+    list: AccessControlList,
+}
+
+#[derive(Deserialize)]
+struct AccessControlList {
+    #[serde(rename = "Grant", default)]
+    grants: Vec<Grant>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Grant {
+    grantee: Grantee,
+    permission: String,
+}
+
+#[derive(Deserialize)]
+struct Grantee {
+    #[serde(rename = "ID")]
+    id: Option<String>,
+    #[serde(rename = "URI")]
+    group: Option<String>,
+}
+
+impl Grant {
+    fn is_for_owner(&self) -> bool {
+        self.grantee.id.as_deref() == Some(OWNER) && self.permission == "FULL_CONTROL"
+    }
+
+    fn is_public_read(&self) -> bool {
+        self.grantee.group.as_deref() == Some(EVERYBODY) && self.permission == "READ"
+    }
+}
+
+pub(super) fn stays_public() -> Failure {
+    Code::AccessDenied.with(
+        "the policy of this folder makes its objects public, so they cannot be private; use another folder, or have an operator \
+         run `coordinator policy set FOLDER/ --public off`",
+    )
+}
+
+impl Call {
+    /// Returns true if everybody could read a file under the id of this request.
+    pub(super) async fn is_public(&self, is_encrypted: bool) -> Result<bool> {
+        let limits = self
+            .files
+            .look_up(self.files.api().upload_limits(Some(&self.id())))
+            .await?;
+        Ok(if is_encrypted {
+            limits.is_public_if_encrypted
+        } else {
+            limits.is_public
+        })
+    }
+
+    /// Checks that the policy gives what an ACL asks for.
+    async fn check_publicity(&self, wants_public: bool, is_encrypted: bool) -> Result<()> {
+        // A private bucket is one that strangers cannot list, and they can list none.
+        if self.key.is_empty() && !wants_public {
+            return Ok(());
+        }
+        match (wants_public, self.is_public(is_encrypted).await?) {
+            (true, false) => {
+                let value = if is_encrypted { "including-encrypted" } else { "on" };
+                Code::AccessDenied.fail(format!(
+                    "public-read needs a public folder; an operator makes one with \
+                     `coordinator policy set FOLDER/ --public {value}`"
+                ))
+            }
+            (false, true) => Err(stays_public()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns whether the header `x-amz-acl` asks for a public object; `None` if it asks for nothing.
+    fn canned_acl(&self) -> Result<Option<bool>> {
+        let mut values = self.request.headers.get_all("x-amz-acl").iter();
+        let value = values.next().map(|value| value.as_bytes().to_ascii_lowercase());
+        if values.next().is_some() {
+            return Code::InvalidArgument.fail("send x-amz-acl only once");
+        }
+        Ok(match value.as_deref() {
+            Some(b"public-read") => Some(true),
+            Some(b"private") => Some(false),
+            _ => None,
+        })
+    }
+
+    /// Checks the ACL of a new object or bucket.
+    pub(super) async fn check_canned_acl(&self) -> Result<()> {
+        let is_creation =
+            matches!(self.request.method, Method::PUT | Method::POST) && self.parameter("acl").is_none();
+        match self.canned_acl()? {
+            Some(wants_public) if is_creation => {
+                self.check_publicity(wants_public, self.files.gateway.encrypts())
+                    .await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that the bucket or the object exists. Returns true if the object, or a new one in the bucket, is encrypted.
+    async fn is_target_encrypted(&self) -> Result<bool> {
+        if self.key.is_empty() {
+            self.require_bucket(&self.bucket).await?;
+            return Ok(self.files.gateway.encrypts());
+        }
+        Ok(self.open(&self.bucket, &self.key).await?.is_encrypted())
+    }
+
+    pub(super) async fn get_acl(&self) -> Result<Response> {
+        let is_encrypted = self.is_target_encrypted().await?;
+        let mut grants = Xml::default().grant("CanonicalUser", Xml::user(), "FULL_CONTROL");
+        if !self.key.is_empty() && self.is_public(is_encrypted).await? {
+            grants = grants.grant("Group", Xml::default().text("URI", EVERYBODY), "READ");
+        }
+        let policy = Xml::default().owner("Owner").group("AccessControlList", grants);
+        self.answer("AccessControlPolicy", policy).await
+    }
+
+    pub(super) async fn put_acl(&self, body: Body) -> Result<Response> {
+        let is_encrypted = self.is_target_encrypted().await?;
+        let document: Option<AccessControlPolicy> = self.document(body, self.checksum()?).await?;
+        let wants_public = match (document, self.header("x-amz-acl")) {
+            (None, Some(_)) => self.canned_acl()? == Some(true),
+            (Some(AccessControlPolicy { list }), None) => {
+                let is_known = |grant: &Grant| grant.is_for_owner() || grant.is_public_read();
+                if !list.grants.iter().all(is_known) || !list.grants.iter().any(Grant::is_for_owner) {
+                    return Code::NotImplemented
+                        .fail("grants are not supported; tokens and policies decide about access");
+                }
+                list.grants.iter().any(Grant::is_public_read)
+            }
+            _ => return Code::InvalidRequest.fail("send an ACL either in x-amz-acl or in the body"),
+        };
+        self.check_publicity(wants_public, is_encrypted).await?;
+        Ok(().into_response())
+    }
+}

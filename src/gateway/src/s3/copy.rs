@@ -1,0 +1,180 @@
+//! Copies objects. Usually the copy shares the chunks of its source.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use axum::response::Response;
+use zephyrfs_client::proxy::Ending;
+use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
+
+use super::address::split;
+use super::call::Call;
+use super::completion::{PART_SIZES, SESSION};
+use super::features::ENCRYPTION;
+use super::tags::Tags;
+use super::with_encryption;
+use super::xml::Xml;
+use crate::failure::{Code, Result};
+use crate::files::{
+    Algorithm, Conditions, DIGESTS, Expected, Incoming, Object, WriteTarget, check_size, describe,
+};
+
+pub(super) const COPY_SOURCE: &str = "x-amz-copy-source";
+
+/// The values of the metadata that describe the content, and so cannot be replaced.
+const COMPUTED: [&str; 2] = [DIGESTS, PART_SIZES];
+
+impl Call {
+    /// Returns the object to copy, if it meets the conditions.
+    pub(super) async fn source(&self) -> Result<Arc<Object>> {
+        let path = self.header(COPY_SOURCE).unwrap_or_default();
+        let (path, version) = path.split_once("?versionId=").unwrap_or((path, "null"));
+        if version != "null" {
+            return Code::NotImplemented.fail("buckets have no versions");
+        }
+        // Unlike in the path of a request, S3 reads a plus as a space here.
+        let (bucket, key) = split(&path.replace('+', " "))?;
+        if key.is_empty() {
+            return Code::InvalidArgument.fail("the source must be BUCKET/KEY");
+        }
+        let source = self.open(&bucket, &key).await?;
+        let is_wanted = Conditions::of(&self.request.headers, "x-amz-copy-source-")
+            .check_read(&source.digests.etag, source.record.written_at)?;
+        if is_wanted {
+            Ok(source)
+        } else {
+            Code::PreconditionFailed.fail("the source has not changed")
+        }
+    }
+
+    /// Returns bytes of an object as the content of a new one.
+    pub(super) fn content_of(
+        &self,
+        source: &Arc<Object>,
+        range: Range<u64>,
+        algorithm: Option<Algorithm>,
+    ) -> Incoming {
+        let expected = Expected {
+            size: Some(range.end - range.start),
+            algorithm,
+            ..Expected::default()
+        };
+        Incoming::new(self.files.read(source, range), expected)
+    }
+
+    fn replaces(&self, directive: &str) -> bool {
+        self.header(directive)
+            .is_some_and(|value| value.eq_ignore_ascii_case("replace"))
+    }
+
+    /// Returns the type, the metadata and the tags of a copy; `None` if they are all those of its source.
+    fn describe_copy(&self, source: &Object) -> Result<Option<Ending>> {
+        let replaces_tags = self.replaces("x-amz-tagging-directive");
+        let tags = if replaces_tags {
+            self.stated_tags()?
+        } else {
+            Tags::of(&source.record)
+        };
+        let mut ending = if self.replaces("x-amz-metadata-directive") {
+            describe(&self.request.headers)?
+        } else if replaces_tags {
+            chosen_values(source)
+        } else {
+            return Ok(None);
+        };
+        tags.add_to(&mut ending.metadata);
+        check_size(&ending)?;
+        Ok(Some(ending))
+    }
+
+    pub(super) async fn copy_object(&self) -> Result<Response> {
+        if self.header("x-amz-copy-source-range").is_some() {
+            return Code::InvalidArgument.fail("only a part can be the copy of a range");
+        }
+        self.require_bucket(&self.bucket).await?;
+        let source = self.source().await?;
+        let described = self.describe_copy(&source)?;
+        let kept = source
+            .digests
+            .checksum
+            .as_ref()
+            .map(|checksum| checksum.algorithm);
+        let wanted = self
+            .header("x-amz-checksum-algorithm")
+            .map(Algorithm::named)
+            .transpose()?;
+        let wants_encryption = self.header(ENCRYPTION).is_some();
+        if self.id() == source.record.file_id && described.is_none() && wanted.is_none() && !wants_encryption
+        {
+            return Code::InvalidRequest.fail("a copy to the same key must replace the metadata");
+        }
+
+        let condition = self.check_write().await?;
+        let algorithm = wanted.or(kept);
+        let (digests, is_encrypted) = if algorithm != kept || wants_encryption && !source.is_encrypted() {
+            // Only the content itself yields another checksum, or an encrypted copy.
+            let ending = Ending {
+                condition,
+                ..described.unwrap_or_else(|| chosen_values(&source))
+            };
+            let content = self.content_of(&source, 0..source.digests.size, algorithm);
+            let stored = self
+                .files
+                .store(WriteTarget::at_start(self.id(), ending), content)
+                .await?;
+            (stored.digests, self.files.gateway.encrypts())
+        } else {
+            let copy = ComposeFileRequest {
+                file_id: self.id(),
+                replaces: condition.into_field(),
+                ..composition(&source, described)
+            };
+            self.files.compose(&copy).await?;
+            (source.digests.clone(), source.is_encrypted())
+        };
+        let result = Xml::default()
+            .digests(&digests)
+            .time("LastModified", chrono::Utc::now().timestamp());
+        Ok(with_encryption(
+            self.answer("CopyObjectResult", result).await?,
+            is_encrypted,
+        ))
+    }
+}
+
+/// Returns what the author of an object has stated about it.
+fn chosen_values(object: &Object) -> Ending {
+    let mut metadata: HashMap<_, _> = object.record.metadata.clone();
+    metadata.retain(|name, _| !COMPUTED.contains(&name.as_str()) && name != SESSION);
+    Ending {
+        content_type: object.record.content_type.clone(),
+        metadata,
+        ..Ending::default()
+    }
+}
+
+/// Returns the request that copies exactly this content, without its target.
+fn composition(source: &Object, described: Option<Ending>) -> ComposeFileRequest {
+    let record = &source.record;
+    let mut copy = ComposeFileRequest {
+        sources: vec![FileSource {
+            file_id: record.file_id.clone(),
+            file_hash: Some(record.file_hash.clone()),
+            ..FileSource::default()
+        }],
+        ..ComposeFileRequest::default()
+    };
+    if let Some(described) = described {
+        copy.content_type = described.content_type;
+        copy.metadata = described.metadata;
+        copy.clear_metadata = true;
+        let computed = record
+            .metadata
+            .iter()
+            .filter(|(name, _)| COMPUTED.contains(&name.as_str()));
+        copy.metadata
+            .extend(computed.map(|(name, value)| (name.clone(), value.clone())));
+    }
+    copy
+}

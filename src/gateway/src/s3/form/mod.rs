@@ -1,0 +1,234 @@
+//! Uploads from a signed form in a browser.
+
+pub(super) mod parser;
+pub(super) mod policy;
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use percent_encoding::utf8_percent_encode;
+use tokio::time::timeout;
+use zephyrfs_client::Url;
+
+use super::address::lacks_bucket;
+use super::call::{Call, Credentials, credentials_of};
+use super::cors::CrossOrigin;
+use super::features::check_header;
+use super::objects::headers_of;
+use super::tags::{TAGGING_HEADER, Tags};
+use super::{old_signature, signature, with_encryption};
+use crate::failure::{Code, Result};
+use crate::files::{ByteStream, CONTENT_HEADERS, Digests, Expected, Incoming, PATH, set, stream_of, text};
+use crate::gateway::Gateway;
+use parser::Form;
+use policy::Policy;
+
+/// Time for the fields to arrive. Their sender may be a stranger, who must not hold a connection for long.
+const FIELDS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// In the key, this stands for the name of the file that the user has chosen.
+const FILE_NAME: &str = "${filename}";
+
+type Fields = BTreeMap<String, String>;
+
+pub(super) fn is_form(request: &Parts) -> bool {
+    const TYPE: &str = "multipart/form-data";
+    let has_type = |stated: &str| {
+        stated
+            .get(..TYPE.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(TYPE))
+    };
+    // With a query, it may be another operation whose object has this type.
+    request.method == Method::POST
+        && request.uri.query().is_none_or(str::is_empty)
+        && text(&request.headers, "content-type").is_some_and(has_type)
+}
+
+pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Body) -> Result<Response> {
+    let mut address = gateway.s3_hosts.address_of(&request)?;
+    if address.bucket.is_empty() {
+        return Err(lacks_bucket());
+    }
+    if !address.key.is_empty() {
+        return Code::MethodNotAllowed.fail("send a form to the address of its bucket");
+    }
+    let content_type = text(&request.headers, "content-type").unwrap_or_default();
+    let Ok(form) = timeout(FIELDS_TIMEOUT, Form::read(content_type, stream_of(body))).await else {
+        return Code::RequestTimeout.fail("the fields of the form have not arrived in time");
+    };
+    let Form {
+        mut fields,
+        file_name,
+        content,
+    } = form?;
+
+    // Some browsers send the whole path.
+    let file_name = file_name.rsplit(['/', '\\']).next().unwrap_or_default();
+    let stated_key = fields.get("key").map_or("", String::as_str);
+    if stated_key.matches(FILE_NAME).count() > 1 {
+        return Code::InvalidArgument.fail("the key can have ${filename} only once");
+    }
+    address.key = stated_key.replace(FILE_NAME, file_name);
+    if address.key.is_empty() || address.key.ends_with('/') {
+        return Code::InvalidArgument
+            .fail("the form needs a field `key` that names a file, before the field `file`");
+    }
+    let (credentials, policy) = authenticate(gateway, &fields).await?;
+    // Everybody knows the key without a token, and a page needs no permission to send a form.
+    if credentials.token.is_none()
+        && let Some(page) = CrossOrigin::of(gateway, &request)
+        && page.permit().await?.is_none()
+    {
+        return Err(page.refusal());
+    }
+    fields.insert("key".to_owned(), address.key.clone());
+    let stated_bucket = fields.insert("bucket".to_owned(), address.bucket.clone());
+    if stated_bucket.is_some_and(|stated| stated != address.bucket) {
+        return Code::AccessDenied.fail("the form is for another bucket");
+    }
+    policy.check(&fields, chrono::Utc::now().timestamp())?;
+
+    let files = gateway.files(credentials.token, &request)?;
+    let location = location_of(&request, &address.key, gateway.has_tls);
+    // The signature does not cover the request's own headers.
+    request.headers = headers_from(&fields, gateway.encrypts())?;
+    let call = Call::of_caller(files, request, address)?;
+    call.check_canned_acl().await?;
+    let checksum = call.checksum()?;
+    let expected = Expected {
+        algorithm: checksum.as_ref().map(|checksum| checksum.algorithm),
+        checksum: Arc::new(checksum.map(|checksum| checksum.value.into()).unwrap_or_default()),
+        ..Expected::of(&call.request.headers)?
+    };
+    let content = Incoming::new(within(content, policy.sizes), expected);
+    let digests = call.store_object(content).await?;
+    let response = confirm(&call, &fields, &digests, &location).await?;
+    Ok(with_encryption(response, gateway.encrypts()))
+}
+
+/// Checks the signature of the policy.
+async fn authenticate(gateway: &Gateway, fields: &Fields) -> Result<(Credentials, Policy)> {
+    let field = |name: &str| {
+        let missing = || {
+            Code::InvalidArgument.with(format!(
+                "the form needs the field {name}, before the field `file`"
+            ))
+        };
+        fields.get(name).map(String::as_str).ok_or_else(missing)
+    };
+    let Some(encoded) = fields.get("policy") else {
+        return Code::AccessDenied.fail("a form needs a signed policy, before the field `file`");
+    };
+    let credentials = if let Some(key_id) = fields.get("awsaccesskeyid") {
+        let signature = field("signature")?;
+        let credentials = credentials_of(gateway, key_id).await?;
+        old_signature::check(&credentials.secret, encoded, signature)?;
+        credentials
+    } else {
+        let (key_id, scope) = field("x-amz-credential")?.split_once('/').unwrap_or_default();
+        let time = field("x-amz-date")?;
+        let signature = field("x-amz-signature")?;
+        let credentials = credentials_of(gateway, key_id).await?;
+        signature::check_policy(&credentials.secret, scope, time, encoded, signature)?;
+        credentials
+    };
+    Ok((credentials, Policy::parse(encoded)?))
+}
+
+/// Returns the headers of an equal `PUT`. Only the fields that describe the new object become one, so no form can copy an object.
+pub(super) fn headers_from(fields: &Fields, encrypts: bool) -> Result<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    for (field, value) in fields {
+        let name = if field == "acl" { "x-amz-acl" } else { field };
+        check_header(name, value.as_bytes(), encrypts)?;
+        let is_kept = ["content-type", "content-md5", "x-amz-acl", TAGGING_HEADER].contains(&name)
+            || CONTENT_HEADERS.contains(&name)
+            || name.starts_with("x-amz-meta-")
+            || name.starts_with("x-amz-checksum-");
+        if is_kept {
+            set(&mut headers, name, value)?;
+        } else if name == "tagging" {
+            let document = quick_xml::de::from_str(value).map_err(|error| Code::MalformedXML.with(error))?;
+            set(
+                &mut headers,
+                TAGGING_HEADER,
+                &Tags::of_document(document)?.to_header(),
+            )?;
+        }
+    }
+    Ok(headers)
+}
+
+/// Fails as soon as the content is too large, or at its end if it is too small.
+pub(super) fn within(content: ByteStream, sizes: RangeInclusive<u64>) -> ByteStream {
+    let (smallest, largest) = sizes.into_inner();
+    let checked = stream::try_unfold((content, 0), move |(mut content, size)| async move {
+        let Some(bytes) = content.try_next().await? else {
+            if size < smallest {
+                return Code::EntityTooSmall
+                    .fail(format!("the form needs a file of at least {smallest} bytes"));
+            }
+            return Ok(None);
+        };
+        let size = size + bytes.len() as u64;
+        if size > largest {
+            return Code::EntityTooLarge.fail(format!("the form takes a file of at most {largest} bytes"));
+        }
+        Ok(Some((bytes, (content, size))))
+    });
+    checked.boxed()
+}
+
+/// Returns the URL of the new object.
+fn location_of(request: &Parts, key: &str, has_tls: bool) -> String {
+    let is_secure = has_tls || text(&request.headers, "x-forwarded-proto") == Some("https");
+    let scheme = if is_secure { "https" } else { "http" };
+    let host = text(&request.headers, "host").unwrap_or_default();
+    let bucket_path = request.uri.path().trim_end_matches('/');
+    format!(
+        "{scheme}://{host}{bucket_path}/{}",
+        utf8_percent_encode(key, PATH)
+    )
+}
+
+/// Answers in the way that the form asks for.
+async fn confirm(call: &Call, fields: &Fields, digests: &Digests, location: &str) -> Result<Response> {
+    let mut headers = headers_of(digests)?;
+    let redirect = fields
+        .get("success_action_redirect")
+        .or_else(|| fields.get("redirect"));
+    let target = redirect.and_then(|url| Url::parse(url).ok());
+    if let Some(mut target) = target.filter(|url| matches!(url.scheme(), "http" | "https")) {
+        target
+            .query_pairs_mut()
+            .append_pair("bucket", &call.bucket)
+            .append_pair("key", &call.key)
+            .append_pair("etag", &digests.quoted());
+        set(&mut headers, "location", target.as_str())?;
+        return Ok((StatusCode::SEE_OTHER, headers).into_response());
+    }
+    set(&mut headers, "location", location)?;
+    Ok(match fields.get("success_action_status").map(String::as_str) {
+        Some("200") => headers.into_response(),
+        Some("201") => {
+            let result = call
+                .names()
+                .text("Location", location)
+                .text("ETag", digests.quoted());
+            (
+                StatusCode::CREATED,
+                headers,
+                call.answer("PostResponse", result).await?,
+            )
+                .into_response()
+        }
+        _ => (StatusCode::NO_CONTENT, headers).into_response(),
+    })
+}

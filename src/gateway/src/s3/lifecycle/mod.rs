@@ -1,0 +1,185 @@
+//! Lifecycle rules. Their expiry becomes that of policies, which carry a mark, so that no rule changes what an operator has set.
+//!
+//! The text of the rules is a value in the metadata of the bucket's entry. It only serves to show them.
+
+pub(super) mod rules;
+
+use std::collections::BTreeMap;
+
+use axum::body::Body;
+use axum::response::{IntoResponse as _, Response};
+use zephyrfs_proto::coordinator::{FilePolicy, SetPolicyRequest};
+use zephyrfs_runtime::duration;
+
+use super::call::{Call, id_of, key_of};
+use super::settings::{done, setting};
+use super::xml::Xml;
+use crate::failure::{Code, Failure, Result};
+use rules::{Configuration, Rule, expiry_by_prefix};
+
+const RULES: &str = "s3.lifecycle";
+
+const DAY: u64 = 86_400;
+
+/// The expiry that a policy has.
+struct Expiry {
+    /// Without a leading slash.
+    prefix: String,
+    seconds: u64,
+    is_from_rule: bool,
+}
+
+impl Expiry {
+    fn of(policy: &FilePolicy) -> Option<Self> {
+        Some(Self {
+            prefix: policy
+                .prefix
+                .strip_prefix('/')
+                .unwrap_or(&policy.prefix)
+                .to_owned(),
+            seconds: duration::parse(&policy.expire_after)?.as_secs(),
+            is_from_rule: policy.is_lifecycle_rule,
+        })
+    }
+}
+
+/// Refuses an expiry that would replace an operator's, or keep files for longer than that.
+fn check_against_operators(prefix: &str, days: u32, known: &[Expiry]) -> Result<()> {
+    let covering = known
+        .iter()
+        .filter(|known| !known.is_from_rule && prefix.starts_with(&known.prefix));
+    match covering.max_by_key(|known| known.prefix.len()) {
+        Some(own) if own.prefix == prefix || own.seconds < u64::from(days) * DAY => Code::OperationAborted.fail(format!(
+            "a rule for {prefix:?} would override the expiry in the policy of {:?}; change that with `coordinator policy set`",
+            own.prefix
+        )),
+        _ => Ok(()),
+    }
+}
+
+impl Call {
+    async fn expiries(&self) -> Result<Vec<Expiry>> {
+        let policies = self.files.look_up(self.files.api().policies()).await?;
+        Ok(policies.items.iter().filter_map(Expiry::of).collect())
+    }
+
+    fn is_own(&self, expiry: &Expiry) -> bool {
+        expiry.is_from_rule && expiry.prefix.starts_with(&self.id())
+    }
+
+    /// Sets or clears the expiry of one policy.
+    async fn set_expiry(&self, prefix: &str, days: Option<u32>, dry_run: bool) -> Result<()> {
+        let change = SetPolicyRequest {
+            prefix: prefix.to_owned(),
+            expire_after: Some(days.map(|days| format!("{days}d")).unwrap_or_default()),
+            is_lifecycle_rule: days.is_some(),
+            dry_run,
+            ..SetPolicyRequest::default()
+        };
+        match self.files.api().set_policy(&change).await.map_err(Failure::from) {
+            Err(failure) if failure.code == Code::AccessDenied => Code::AccessDenied
+                .fail("only the key of an operator may set or remove the lifecycle rules of a bucket"),
+            changed => changed.map(drop),
+        }
+    }
+
+    /// Ends the expiry that the rules of this bucket have set.
+    pub(super) async fn remove_expiry(&self) -> Result<()> {
+        self.replace_expiry(&BTreeMap::new(), &self.expiries().await?)
+            .await
+    }
+
+    /// At each step, a file expires by an old rule or by a new one.
+    async fn replace_expiry(&self, wanted: &BTreeMap<String, u32>, known: &[Expiry]) -> Result<()> {
+        for old in known {
+            if self.is_own(old) && !wanted.contains_key(&old.prefix) {
+                self.set_expiry(&old.prefix, None, false).await?;
+            }
+        }
+        for (prefix, days) in wanted {
+            self.set_expiry(prefix, Some(*days), false).await?;
+        }
+        Ok(())
+    }
+
+    async fn set_rules(&self, rules: &[Rule]) -> Result<()> {
+        // The coordinator says whether the caller is an operator, even if no policy has to change. Hardly any file has this prefix.
+        self.set_expiry(&id_of(&self.bucket, "/lifecycle/"), Some(1), true)
+            .await?;
+        let timeout = self
+            .files
+            .look_up(self.files.api().upload_limits(None))
+            .await?
+            .timeout_seconds;
+        let mut upload_days = rules
+            .iter()
+            .filter(|rule| !rule.is_disabled)
+            .filter_map(|rule| rule.upload_days);
+        if upload_days.any(|days| u64::from(days) * DAY < timeout.unsigned_abs()) {
+            return Code::NotImplemented.fail(format!(
+                "abandoned uploads expire after coordinator.upload_timeout, which is {timeout} s; a rule cannot shorten that"
+            ));
+        }
+        let wanted: BTreeMap<_, _> = expiry_by_prefix(rules)
+            .into_iter()
+            .map(|(prefix, days)| (id_of(&self.bucket, prefix), days))
+            .collect();
+        let known = self.expiries().await?;
+        for (prefix, days) in &wanted {
+            check_against_operators(prefix, *days, &known)?;
+        }
+        let text = match rules {
+            [] => String::new(),
+            _ => serde_json::to_string(rules).map_err(Failure::internal)?,
+        };
+        let change = self.change_of_bucket(RULES, text).await?;
+        self.replace_expiry(&wanted, &known).await?;
+        self.apply(change).await
+    }
+
+    pub(super) async fn put_lifecycle(&self, body: Body) -> Result<Response> {
+        let configuration: Configuration = self.required_document(body).await?;
+        self.set_rules(&configuration.validate()?).await?;
+        Ok(().into_response())
+    }
+
+    pub(super) async fn delete_lifecycle(&self) -> Result<Response> {
+        self.set_rules(&[]).await?;
+        Ok(done())
+    }
+
+    /// Shows what takes effect. The policies may differ from the stored rules, after a failure or an operator's change.
+    pub(super) async fn get_lifecycle(&self) -> Result<Response> {
+        let entry = self.bucket_entry().await?.unwrap_or_default();
+        let stored = setting(&entry, RULES).and_then(|text| serde_json::from_str(text).ok());
+        let mut rules: Vec<Rule> = stored.unwrap_or_default();
+        let known = self.expiries().await?;
+        let own = known.iter().filter(|expiry| self.is_own(expiry));
+        let mut actual: BTreeMap<_, _> = own
+            .map(|expiry| (key_of(&expiry.prefix), expiry.seconds / DAY))
+            .collect();
+
+        let mut lapsed = Vec::new();
+        for (prefix, days) in expiry_by_prefix(&rules) {
+            if actual.get(prefix) == Some(&days.into()) {
+                actual.remove(prefix);
+            } else {
+                lapsed.push(prefix.to_owned());
+            }
+        }
+        for rule in &mut rules {
+            rule.is_disabled |= rule.days.is_some() && lapsed.contains(&rule.prefix);
+        }
+        rules.extend(actual.into_iter().map(|(prefix, days)| Rule {
+            id: format!("policy of {prefix:.200}"),
+            prefix,
+            days: u32::try_from(days.saturating_sub(1)).ok(),
+            ..Rule::default()
+        }));
+        if rules.is_empty() {
+            return Code::NoSuchLifecycleConfiguration.fail("the bucket has no lifecycle rules");
+        }
+        let xml = Xml::default().groups("Rule", rules.iter().map(Rule::to_xml));
+        self.answer("LifecycleConfiguration", xml).await
+    }
+}

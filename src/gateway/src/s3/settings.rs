@@ -1,0 +1,157 @@
+//! Settings of buckets and objects: how those that exist are stored, and the answers for those that do not.
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use zephyrfs_proto::coordinator::{ComposeFileRequest, FileRecord, FileSource};
+
+use super::call::Call;
+use super::features::AES256;
+use super::xml::Xml;
+use crate::failure::{Code, Result, found};
+
+/// The coordinator's limit for all metadata of a file.
+const MAX_METADATA: usize = 4_096;
+
+/// Settings that nothing here has, with the error that says so. Deleting them succeeds.
+const ABSENT: [(&str, Code); 8] = [
+    ("encryption", Code::ServerSideEncryptionConfigurationNotFoundError),
+    ("object-lock", Code::ObjectLockConfigurationNotFoundError),
+    ("ownershipControls", Code::OwnershipControlsNotFoundError),
+    ("policy", Code::NoSuchBucketPolicy),
+    ("publicAccessBlock", Code::NoSuchPublicAccessBlockConfiguration),
+    ("replication", Code::ReplicationConfigurationNotFoundError),
+    ("tagging", Code::NoSuchTagSet),
+    ("website", Code::NoSuchWebsiteConfiguration),
+];
+
+/// A new value in the metadata of a file, for which there is room. An empty one clears the setting.
+pub(super) struct SettingChange(Option<ComposeFileRequest>);
+
+/// Returns the text of a setting; `None` if it is not set.
+pub(super) fn setting<'f>(file: &'f FileRecord, name: &str) -> Option<&'f str> {
+    file.metadata
+        .get(name)
+        .map(String::as_str)
+        .filter(|text| !text.is_empty())
+}
+
+pub(super) fn done() -> Response {
+    StatusCode::NO_CONTENT.into_response()
+}
+
+impl Call {
+    /// Reads or deletes a setting of a bucket that cannot be changed.
+    pub(super) async fn fixed_setting(&self, resource: &str) -> Result<Response> {
+        let is_read = self.request.method == "GET";
+        let encrypts = self.files.gateway.encrypts();
+        let empty = Xml::default();
+        let document = match resource {
+            "accelerate" => Some(("AccelerateConfiguration", empty)),
+            "logging" => Some(("BucketLoggingStatus", empty)),
+            "notification" => Some(("NotificationConfiguration", empty)),
+            "versioning" => Some(("VersioningConfiguration", empty)),
+            "requestPayment" => Some(("RequestPaymentConfiguration", empty.text("Payer", "BucketOwner"))),
+            "policyStatus" if is_read => {
+                let is_public = self.is_public(encrypts).await?;
+                Some(("PolicyStatus", empty.text("IsPublic", is_public)))
+            }
+            "encryption" if encrypts => {
+                let algorithm = Xml::default().text("SSEAlgorithm", AES256);
+                let rule = Xml::default().group("ApplyServerSideEncryptionByDefault", algorithm);
+                Some(("ServerSideEncryptionConfiguration", empty.group("Rule", rule)))
+            }
+            _ => None,
+        };
+        let absent = ABSENT.iter().find(|(name, _)| *name == resource);
+        match (document, absent) {
+            (Some((root, content)), _) if is_read => {
+                self.require_bucket(&self.bucket).await?;
+                self.answer(root, content).await
+            }
+            (None, Some((_, code))) => {
+                self.require_bucket(&self.bucket).await?;
+                if is_read {
+                    return code.fail(format!("the bucket has no setting {resource}"));
+                }
+                // Its sender would believe that the bucket is private from now on.
+                if resource == "policy" && self.is_public(encrypts).await? {
+                    return Err(super::acl::stays_public());
+                }
+                Ok(done())
+            }
+            _ => Err(self.unsupported(resource)),
+        }
+    }
+
+    pub(super) async fn get_lock(&self) -> Result<Response> {
+        self.open(&self.bucket, &self.key).await?;
+        Code::NoSuchObjectLockConfiguration.fail("objects have no locks")
+    }
+
+    /// Returns the entry that holds the settings of the bucket; `None` if the bucket has only files.
+    pub(super) async fn bucket_entry(&self) -> Result<Option<FileRecord>> {
+        let id = self.id();
+        let entry = found(self.files.look_up(self.files.api().file_info(&id)).await)?;
+        if entry.is_none() {
+            self.require_bucket(&self.bucket).await?;
+        }
+        Ok(entry.and_then(|found| found.file_info))
+    }
+
+    /// Prepares the change of a setting of the bucket.
+    pub(super) async fn change_of_bucket(&self, name: &str, value: String) -> Result<SettingChange> {
+        let entry = self.bucket_entry().await?;
+        if entry.is_none() && !value.is_empty() {
+            self.create_entry().await?;
+        }
+        self.change_of(&entry.unwrap_or_default(), name, value).await
+    }
+
+    /// Prepares the change of a setting of the file that this request names.
+    pub(super) async fn change_of(
+        &self,
+        file: &FileRecord,
+        name: &str,
+        value: String,
+    ) -> Result<SettingChange> {
+        if value.is_empty() && setting(file, name).is_none() {
+            return Ok(SettingChange(None));
+        }
+        let others = file.metadata.iter().filter(|(other, _)| *other != name);
+        let taken = others
+            .map(|(name, value)| name.len() + value.len())
+            .sum::<usize>()
+            + name.len();
+        if taken + value.len() > MAX_METADATA {
+            return Code::MetadataTooLarge.fail(format!(
+                "this setting takes {} bytes, but only {} are left beside the other metadata",
+                value.len(),
+                MAX_METADATA.saturating_sub(taken)
+            ));
+        }
+        // An older cluster would drop all other metadata.
+        let limits = self.files.look_up(self.files.api().upload_limits(None)).await?;
+        if !limits.can_keep_attributes {
+            return Code::NotImplemented
+                .fail("this needs data version 16; finish the upgrade of the cluster");
+        }
+        Ok(SettingChange(Some(ComposeFileRequest {
+            file_id: self.id(),
+            sources: vec![FileSource {
+                file_id: self.id(),
+                ..FileSource::default()
+            }],
+            metadata: [(name.to_owned(), value)].into(),
+            merge_metadata: true,
+            ..ComposeFileRequest::default()
+        })))
+    }
+
+    /// Makes a change in one step, so it cannot undo a concurrent write.
+    pub(super) async fn apply(&self, SettingChange(change): SettingChange) -> Result<()> {
+        match change {
+            Some(change) => self.files.compose(&change).await,
+            None => Ok(()),
+        }
+    }
+}

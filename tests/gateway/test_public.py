@@ -1,0 +1,127 @@
+"""Folders that everybody may read."""
+
+import contextlib
+import os
+
+import pytest
+import requests
+from support import BINARIES, MIB, begin, refused, s3_client
+
+from lib.deployment import deployed
+from lib.launcher import wait_for
+
+
+@pytest.fixture(scope="module")
+def network():
+    with deployed(BINARIES, nodes=4, is_secure=True) as network:
+        yield network
+
+
+@pytest.fixture(scope="module")
+def key(network):
+    return network.access_key(network.token("client"))
+
+
+@pytest.fixture(scope="module")
+def s3(gateway, key):
+    return s3_client(gateway, key)
+
+
+def statuses(gateway, file_id):
+    return [requests.get(url).status_code for url in (f"{gateway.s3}/{file_id}", f"{gateway.http}/files/{file_id}")]
+
+
+def publish(network, prefix, value="on"):
+    network.command("policy", "set", prefix, f"--public={value}")
+
+
+def test_only_current_files_of_a_public_folder_can_be_read(network, gateway, s3, bucket):
+    for name in ("site/a", "site/inner/a", "site-private/a"):
+        s3.put_object(Bucket=bucket, Key=name, Body=b"old", Tagging="secret=1")
+    old = network.command("file", "show", f"{bucket}/site/a")["file_info"]["chunks"][0]["chunk_id"]
+    s3.put_object(Bucket=bucket, Key="site/a", Body=b"new", Tagging="secret=1")
+    assert statuses(gateway, f"{bucket}/site/a") == [403, 401]
+    for prefix in (f"{bucket}/site", "/"):
+        with pytest.raises(SystemExit, match="only a folder can be public"):
+            publish(network, prefix)
+    publish(network, f"{bucket}/site/")
+    publish(network, f"{bucket}/site/inner/", "off")
+    assert "on" in network.run("coordinator", "policy", "list", *network.operator, "--output=table").split()
+
+    assert requests.get(f"{gateway.s3}/{bucket}/site/a").content == b"new"
+    assert requests.get(f"{gateway.http}/files/{bucket}/site/a", headers={"Range": "bytes=1-"}).content == b"ew"
+    assert statuses(gateway, f"{bucket}/site/missing") == [404, 404]
+    for name in ("site/inner/a", "site/inner/missing", "site-private/a", "site/a?tagging", "site/a?at=0s"):
+        assert statuses(gateway, f"{bucket}/{name}") != [200, 200], name
+    assert statuses(gateway, f"{bucket}/site-private/a") == statuses(gateway, f"{bucket}/missing") == [403, 401]
+    assert requests.get(f"{gateway.s3}/{bucket}?prefix=site/").status_code == 403
+    assert requests.get(f"{gateway.http}/api/folder?prefix={bucket}/site/").status_code == 401
+    assert requests.get(f"{gateway.http}/files/{bucket}/site/a?at=0s").status_code == 401
+    for method in ("PUT", "DELETE"):
+        assert requests.request(method, f"{gateway.s3}/{bucket}/site/a").status_code == 403
+
+    direct = f"{network.endpoint}/api/v1/public-files/{bucket}%2Fsite%2Fa"
+    found = requests.get(direct, verify=network.ca)
+    assert found.ok and "secret" not in found.text
+    assert requests.get(direct, {"chunk_id": old}, verify=network.ca).status_code == 404
+    network.command("policy", "remove", f"{bucket}/site/")
+    assert statuses(gateway, f"{bucket}/site/a") == [403, 401]
+
+
+def test_acl_must_agree_with_the_policy(network, s3, bucket):
+    publish(network, f"{bucket}/site/")
+    s3.put_object(Bucket=bucket, Key="site/a", ACL="public-read")
+    assert [grant["Permission"] for grant in s3.get_object_acl(Bucket=bucket, Key="site/a")["Grants"]] == [
+        "FULL_CONTROL",
+        "READ",
+    ]
+    for name, acl in [("other", "public-read"), ("site/b", "private")]:
+        with refused("AccessDenied"):
+            s3.put_object(Bucket=bucket, Key=name, ACL=acl)
+    with refused("AccessDenied"):
+        s3.put_object_acl(Bucket=bucket, Key="site/a", ACL="private")
+    assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 1
+
+
+def test_encrypted_files_need_their_own_consent(network, key, bucket):
+    network.run("coordinator", "key", "create", "content.key")
+    encrypting = network.add_gateway("--encryption-key=content.key")
+    s3_client(encrypting, key).put_object(Bucket=bucket, Key="a", Body=b"secret")
+    publish(network, f"{bucket}/")
+    assert statuses(encrypting, f"{bucket}/a") == [403, 401]
+    publish(network, f"{bucket}/", "including-encrypted")
+    assert requests.get(f"{encrypting.s3}/{bucket}/a").content == b"secret"
+
+
+def test_named_chunks_of_others_do_not_become_public(network, gateway, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="private", Body=b"secret")
+    private = network.command("file", "show", f"{bucket}/private")["file_info"]
+    publish(network, f"{bucket}/site/")
+    chunk = {name: private["chunks"][0][name] for name in ("chunk_id", "hash", "size")}
+    file = {"file_id": f"{bucket}/site/a", "file_name": "a", "file_size": 6, "file_hash": private["file_hash"]}
+    token = network.token("client", f"--prefix={bucket}/site/")
+    registered = requests.post(
+        f"{network.endpoint}/api/v1/files/register",
+        json={**file, "chunks": [chunk]},
+        headers={"Authorization": f"Bearer {token}"},
+        verify=network.ca,
+    )
+    assert registered.ok
+    assert statuses(gateway, f"{bucket}/site/a") == [403, 401]
+
+
+def test_slow_strangers_do_not_starve_users_and_reads_outlast_a_node(network, gateway, s3, bucket):
+    content = os.urandom(20 * MIB)
+    s3.put_object(Bucket=bucket, Key="large", Body=content)
+    s3.put_object(Bucket=bucket, Key="small", Body=b"x")
+    publish(network, f"{bucket}/")
+    url = f"{gateway.s3}/{bucket}"
+    with contextlib.ExitStack() as strangers:
+        for _ in range(140):
+            strangers.enter_context(begin("GET", f"{url}/large"))
+        wait_for(lambda: requests.get(f"{url}/small").status_code == 503, "the limit for strangers")
+        assert s3.get_object(Bucket=bucket, Key="large")["Body"].read() == content
+        s3.put_object(Bucket=bucket, Key="new", Body=content[:MIB])
+    wait_for(lambda: requests.get(f"{url}/small").ok, "the end of their transfers")
+    network.nodes[0].kill()
+    assert requests.get(f"{url}/large").content == content
