@@ -3,6 +3,7 @@
 import json
 import os
 import shlex
+import shutil
 import socket
 import subprocess
 from pathlib import Path
@@ -90,13 +91,16 @@ def objects(s3, bucket, prefix):
 
 
 def test_aws_cli(run, s3, bucket):
+    # Version 1 has the same name, and often comes first.
+    installed = filter(None, (shutil.which("aws", path=folder) for folder in os.get_exec_path()))
+    aws = next(program for program in installed if run(program, "--version").startswith("aws-cli/2."))
     top = f"s3://{bucket}"
-    run("aws", "s3", "sync", "files", f"{top}/first")
-    run("aws", "s3", "cp", "--recursive", f"{top}/first", f"{top}/second")
-    run("aws", "s3", "mv", "--recursive", f"{top}/second", f"{top}/third")
-    run("aws", "s3", "sync", f"{top}/third", f"{top}/mirror")
+    run(aws, "s3", "sync", "files", f"{top}/first")
+    run(aws, "s3", "cp", "--recursive", f"{top}/first", f"{top}/second")
+    run(aws, "s3", "mv", "--recursive", f"{top}/second", f"{top}/third")
+    run(aws, "s3", "sync", f"{top}/third", f"{top}/mirror")
     assert [objects(s3, bucket, prefix) for prefix in ("second/", "mirror/")] == [{}, FILES]
-    assert requests.get(run("aws", "s3", "presign", f"{top}/mirror/a b+c.txt")).content == b"small"
+    assert requests.get(run(aws, "s3", "presign", f"{top}/mirror/a b+c.txt")).content == b"small"
 
 
 def test_mc(run, s3, bucket):
@@ -127,6 +131,9 @@ def test_boto3(s3, bucket, tmp_path):
     assert [objects(s3, bucket, prefix) for prefix in ("a/", "mirror/")] == [{}, FILES]
     shared = requests.get(s3.generate_presigned_url("get_object", {"Bucket": bucket, "Key": "mirror/a b+c.txt"}))
     assert (shared.content, shared.headers["x-amz-meta-my_name.x"]) == (b"small", "1")
+    metadata = {f"m{number}": "x" * 50 for number in range(55)}
+    s3.put_object(Bucket=bucket, Key="described", Metadata=metadata)
+    assert s3.head_object(Bucket=bucket, Key="described")["Metadata"] == metadata
     form = s3.generate_presigned_post(bucket, "form/${filename}")
     assert requests.post(form["url"], form["fields"], files={"file": ("new", b"form")}).status_code == 204
     assert objects(s3, bucket, "form/") == {"new": b"form"}

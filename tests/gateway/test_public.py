@@ -82,6 +82,27 @@ def test_acl_must_agree_with_the_policy(network, s3, bucket):
         s3.put_object_acl(Bucket=bucket, Key="site/a", ACL="private")
     assert s3.list_objects_v2(Bucket=bucket)["KeyCount"] == 1
 
+    assert f"arn:aws:s3:::{bucket}/site/*" in s3.get_bucket_policy(Bucket=bucket)["Policy"]
+    assert s3.get_bucket_policy_status(Bucket=bucket)["PolicyStatus"]["IsPublic"]
+    with refused("AccessDenied"):
+        s3.delete_bucket_policy(Bucket=bucket)
+    with refused("AccessDenied"):
+        s3.put_bucket_acl(Bucket=bucket, ACL="private")
+
+
+def test_key_for_another_folder_reads_what_a_stranger_can(network, gateway, s3, bucket):
+    publish(network, f"{bucket}/site/")
+    for name in ("site/a", "private"):
+        s3.put_object(Bucket=bucket, Key=name, Body=b"text")
+    token = network.token("client", "--prefix=elsewhere/")
+    limited = s3_client(gateway, network.access_key(token))
+    assert limited.get_object(Bucket=bucket, Key="site/a")["Body"].read() == b"text"
+    with refused("AccessDenied"):
+        limited.get_object(Bucket=bucket, Key="private")
+    headers = {"Authorization": f"Bearer {token}"}
+    answers = [requests.get(f"{gateway.http}/files/{bucket}/{name}", headers=headers) for name in ("site/a", "private")]
+    assert [answer.status_code for answer in answers] == [200, 403]
+
 
 def test_encrypted_files_need_their_own_consent(network, key, bucket):
     network.run("coordinator", "key", "create", "content.key")

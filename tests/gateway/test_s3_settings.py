@@ -1,11 +1,13 @@
 """What applications ask of S3 besides storing objects: settings, tags, expiry, encryption, and limits."""
 
 import os
+from concurrent.futures import ThreadPoolExecutor
 
 import boto3
 import pytest
 import requests
 from botocore.config import Config
+from botocore.exceptions import ClientError
 from support import BINARIES, MIB, begin, create_upload, put_part, refused, s3_client
 
 from lib.deployment import deployed
@@ -124,6 +126,7 @@ def test_rules_set_only_their_own_expiry_and_need_an_operator(network, gateway, 
     for code, wrong in [
         ("OperationAborted", rule("own/", 1)),
         ("OperationAborted", rule("own/longer/", 200)),
+        ("OperationAborted", rule("own/shorter/", 1)),
         ("NotImplemented", rule("a", 1, Filter={"Tag": {"Key": "a", "Value": "b"}})),
         ("NotImplemented", rule("a", 1, Filter={"And": {"Prefix": "a", "ObjectSizeGreaterThan": 1}})),
         ("InvalidArgument", rule("a", 0)),
@@ -149,6 +152,20 @@ def test_rule_of_many_days_reads_back_and_can_be_removed(network, s3, bucket):
     assert expiries(network, bucket) == {}
     with refused("NoSuchLifecycleConfiguration"):
         s3.get_bucket_lifecycle_configuration(Bucket=bucket)
+
+
+def test_concurrent_rules_do_not_both_succeed_and_both_stay(network, s3, bucket):
+    def succeeds(name):
+        try:
+            set_rules(s3, bucket, *(rule(f"{name}{number}/", 1) for number in range(3)))
+        except ClientError as error:
+            return error.response["Error"]["Code"] != "OperationAborted"
+        return True
+
+    with ThreadPoolExecutor(2) as pool:
+        results = list(pool.map(succeeds, "ab"))
+    assert not all(results) or len(expiries(network, bucket)) == 3
+    assert succeeds("c") and set(expiries(network, bucket)) == {"/c0/", "/c1/", "/c2/"}
 
 
 def test_only_an_encrypting_gateway_accepts_aes256(network, key, s3, bucket):

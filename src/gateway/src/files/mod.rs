@@ -8,6 +8,7 @@ mod download;
 
 mod incoming;
 mod object;
+mod public;
 pub(crate) mod ranges;
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use axum::body::Body;
 use axum::http::Method;
 use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
+use serde_json::json;
 
 use super::call::Call;
 use super::xml::{OWNER, Xml};
@@ -48,16 +49,16 @@ impl Grant {
     }
 }
 
-pub(super) fn stays_public() -> Failure {
+fn stays_public() -> Failure {
     Code::AccessDenied.with(
-        "the policy of this folder makes its objects public, so they cannot be private; use another folder, or have an operator \
-         run `coordinator policy set FOLDER/ --public off`",
+        "the policy of a folder makes objects here public, and those that are stored stay public; move them to another folder, \
+         or have an operator run `coordinator policy set FOLDER/ --public off`",
     )
 }
 
 impl Call {
     /// Returns true if everybody could read a file under the id of this request.
-    pub(super) async fn is_public(&self, is_encrypted: bool) -> Result<bool> {
+    async fn is_public(&self, is_encrypted: bool) -> Result<bool> {
         let limits = self
             .files
             .look_up(self.files.api().upload_limits(Some(&self.id())))
@@ -69,11 +70,49 @@ impl Call {
         })
     }
 
+    /// Returns the public folders in the bucket, as far as the caller may see them.
+    pub(super) async fn public_folders(&self) -> Result<Vec<String>> {
+        let bucket = self.id();
+        let policies = self.files.look_up(self.files.api().policies()).await?.items;
+        let public = policies
+            .iter()
+            .filter(|policy| !matches!(policy.public.as_str(), "" | "off"));
+        let folders = public.map(|policy| policy.prefix.strip_prefix('/').unwrap_or(&policy.prefix));
+        Ok(folders
+            .filter(|folder| folder.starts_with(&bucket))
+            .map(str::to_owned)
+            .collect())
+    }
+
+    /// Refuses a request whose sender would believe that nothing in the bucket is public from now on.
+    pub(super) async fn require_private_bucket(&self) -> Result<()> {
+        if self.public_folders().await?.is_empty() {
+            Ok(())
+        } else {
+            Err(stays_public())
+        }
+    }
+
+    /// Shows the public folders as a bucket policy, because that is where clients look for them.
+    pub(super) async fn get_policy(&self) -> Result<Response> {
+        self.require_bucket(&self.bucket).await?;
+        let folders = self.public_folders().await?;
+        if folders.is_empty() {
+            return Code::NoSuchBucketPolicy.fail("the bucket has no policy, and no public folder");
+        }
+        let resources: Vec<_> = folders
+            .iter()
+            .map(|folder| format!("arn:aws:s3:::{folder}*"))
+            .collect();
+        let statement = json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": ["s3:GetObject"], "Resource": resources});
+        let policy = json!({"Version": "2012-10-17", "Statement": [statement]});
+        self.files.document("application/json", policy.to_string()).await
+    }
+
     /// Checks that the policy gives what an ACL asks for.
     async fn check_publicity(&self, wants_public: bool, is_encrypted: bool) -> Result<()> {
-        // A private bucket is one that strangers cannot list, and they can list none.
         if self.key.is_empty() && !wants_public {
-            return Ok(());
+            return self.require_private_bucket().await;
         }
         match (wants_public, self.is_public(is_encrypted).await?) {
             (true, false) => {
@@ -107,6 +146,8 @@ impl Call {
         let is_creation =
             matches!(self.request.method, Method::PUT | Method::POST) && self.parameter("acl").is_none();
         match self.canned_acl()? {
+            // Some clients create their bucket before each upload, and say `private` by default.
+            Some(false) if self.key.is_empty() => Ok(()),
             Some(wants_public) if is_creation => {
                 self.check_publicity(wants_public, self.files.gateway.encrypts())
                     .await

@@ -139,6 +139,7 @@ fn bucket_operation<'c>(call: &'c Call, resource: &'c str, body: Body) -> Result
         ("POST", "delete") => call.delete_objects(body).boxed(),
         ("GET", "acl") => call.get_acl().boxed(),
         ("PUT", "acl") => call.put_acl(body).boxed(),
+        ("GET", "policy") => call.get_policy().boxed(),
         ("GET", "cors") => call.get_cors().boxed(),
         ("PUT", "cors") => call.put_cors(body).boxed(),
         ("DELETE", "cors") => call.delete_cors().boxed(),

@@ -56,11 +56,15 @@ pub(super) fn headers_of(digests: &Digests) -> Result<HeaderMap> {
 impl Call {
     pub(super) async fn open(&self, bucket: &str, key: &str) -> Result<Arc<Object>> {
         let opened = self.files.open(&id_of(bucket, key), Revision::Current).await;
-        if !self.files.is_public()
-            && opened
-                .as_ref()
-                .is_err_and(|failure| failure.code == Code::NoSuchKey)
-        {
+        self.blame_bucket(bucket, opened).await
+    }
+
+    /// Reports a missing bucket instead of a missing object. A stranger must not learn which buckets exist.
+    async fn blame_bucket<T>(&self, bucket: &str, opened: Result<T>) -> Result<T> {
+        let is_missing = opened
+            .as_ref()
+            .is_err_and(|failure| failure.code == Code::NoSuchKey);
+        if is_missing && !self.files.is_public() {
             self.require_bucket(bucket).await?;
         }
         opened
@@ -74,7 +78,8 @@ impl Call {
     }
 
     pub(super) async fn get_object(&self) -> Result<Response> {
-        let object = self.open(&self.bucket, &self.key).await?;
+        let opened = self.files.open_own_or_public(&self.id(), &self.request).await;
+        let (files, object) = self.blame_bucket(&self.bucket, opened).await?;
         let (part, count) = self
             .number("partNumber")?
             .map(|number| part_of(&object, number))
@@ -84,7 +89,7 @@ impl Call {
             return Code::InvalidRequest.fail("ask for either a part or a range");
         }
         let has_checksum = part.is_none() && self.header("x-amz-checksum-mode").is_some();
-        let mut response = self.files.respond(&object, &self.request, part).await?;
+        let mut response = files.respond(&object, &self.request, part).await?;
         if has_checksum && response.status() == StatusCode::OK {
             response.headers_mut().extend(headers_of(&object.digests)?);
         }

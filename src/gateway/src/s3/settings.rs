@@ -52,7 +52,7 @@ impl Call {
             "versioning" => Some(("VersioningConfiguration", empty)),
             "requestPayment" => Some(("RequestPaymentConfiguration", empty.text("Payer", "BucketOwner"))),
             "policyStatus" if is_read => {
-                let is_public = self.is_public(encrypts).await?;
+                let is_public = !self.public_folders().await?.is_empty();
                 Some(("PolicyStatus", empty.text("IsPublic", is_public)))
             }
             "encryption" if encrypts => {
@@ -73,9 +73,8 @@ impl Call {
                 if is_read {
                     return code.fail(format!("the bucket has no setting {resource}"));
                 }
-                // Its sender would believe that the bucket is private from now on.
-                if resource == "policy" && self.is_public(encrypts).await? {
-                    return Err(super::acl::stays_public());
+                if resource == "policy" {
+                    self.require_private_bucket().await?;
                 }
                 Ok(done())
             }

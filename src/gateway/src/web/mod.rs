@@ -7,7 +7,6 @@ mod routes;
 mod tests;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
@@ -26,8 +25,8 @@ use zephyrfs_server::parameters::{Place, Route};
 
 use crate::failure::{Code, Result, found};
 use crate::files::{
-    COMPONENT, CallerFiles, Conditions, Expected, Incoming, Object, Revision, WriteTarget, check_spelling,
-    describe, query_of, set, stream_of, text,
+    COMPONENT, CallerFiles, Conditions, Expected, Incoming, Revision, WriteTarget, check_spelling, describe,
+    query_of, set, stream_of, text,
 };
 use crate::gateway::Gateway;
 use crate::secrets::Grant;
@@ -106,39 +105,6 @@ fn moment_of(text: &str) -> Result<Moment> {
     }
 }
 
-/// Opens a file as a public one, unless the network needs no credentials. The way that has applied last comes first, because
-/// coordinators log each refusal.
-async fn open_without_credentials(
-    files: CallerFiles,
-    id: &str,
-    request: &Parts,
-) -> Result<(CallerFiles, Arc<Object>)> {
-    let gateway = Arc::clone(&files.gateway);
-    let open_public = async || {
-        let files = gateway.public_files(request)?;
-        match files.open(id, Revision::Current).await {
-            Err(failure) if matches!(failure.code, Code::AccessDenied | Code::Unauthenticated) => Ok(None),
-            opened => opened.map(|object| Some((files, object))),
-        }
-    };
-    let starts_with_public = gateway.needs_credentials.load(Ordering::Relaxed);
-    if starts_with_public && let Some(opened) = open_public().await? {
-        return Ok(opened);
-    }
-    let opened = files.open(id, Revision::Current).await;
-    let is_refused = opened
-        .as_ref()
-        .is_err_and(|failure| failure.code == Code::Unauthenticated);
-    gateway.needs_credentials.store(is_refused, Ordering::Relaxed);
-    if is_refused
-        && !starts_with_public
-        && let Some(opened) = open_public().await?
-    {
-        return Ok(opened);
-    }
-    Ok((files, opened?))
-}
-
 async fn read_file(
     State(gateway): State<Arc<Gateway>>,
     Path(id): Path<String>,
@@ -164,12 +130,15 @@ async fn read_file(
         (Some(moment), "") => Revision::At(moment),
         (Some(_), _) => return Code::InvalidArgument.fail("give either `at` or `version`"),
     };
-    let is_anonymous = link.is_none() && !request.headers.contains_key("authorization");
-    let (files, object) = if is_anonymous && matches!(revision, Revision::Current) {
-        open_without_credentials(files, &id, &request).await?
-    } else {
-        let object = files.open(&id, revision).await?;
-        (files, object)
+    let (files, object) = match revision {
+        Revision::Current if link.is_none() && !request.headers.contains_key("authorization") => {
+            files.open_without_credentials(&id, &request).await?
+        }
+        Revision::Current if link.is_none() => files.open_own_or_public(&id, &request).await?,
+        _ => {
+            let object = files.open(&id, revision).await?;
+            (files, object)
+        }
     };
     if id.ends_with('/') && object.digests.size == 0 {
         return Code::InvalidArgument

@@ -43,17 +43,14 @@ impl Expiry {
     }
 }
 
-/// Refuses an expiry that would replace an operator's, or keep files for longer than that.
-fn check_against_operators(prefix: &str, days: u32, known: &[Expiry]) -> Result<()> {
-    let covering = known
-        .iter()
-        .filter(|known| !known.is_from_rule && prefix.starts_with(&known.prefix));
-    match covering.max_by_key(|known| known.prefix.len()) {
-        Some(own) if own.prefix == prefix || own.seconds < u64::from(days) * DAY => Code::OperationAborted.fail(format!(
+/// Refuses a rule for files whose expiry an operator has set.
+fn check_against_operators(prefix: &str, known: &[Expiry]) -> Result<()> {
+    match known.iter().find(|known| !known.is_from_rule && prefix.starts_with(&known.prefix)) {
+        Some(own) => Code::OperationAborted.fail(format!(
             "a rule for {prefix:?} would override the expiry in the policy of {:?}; change that with `coordinator policy set`",
             own.prefix
         )),
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 
@@ -125,8 +122,8 @@ impl Call {
             .map(|(prefix, days)| (id_of(&self.bucket, prefix), days))
             .collect();
         let known = self.expiries().await?;
-        for (prefix, days) in &wanted {
-            check_against_operators(prefix, *days, &known)?;
+        for prefix in wanted.keys() {
+            check_against_operators(prefix, &known)?;
         }
         let text = match rules {
             [] => String::new(),
@@ -134,6 +131,17 @@ impl Call {
         };
         let change = self.change_of_bucket(RULES, text).await?;
         self.replace_expiry(&wanted, &known).await?;
+        // Each policy changes by itself, so the rules of two concurrent requests could both stay.
+        let actual = self.expiries().await?;
+        let own = actual.iter().filter(|expiry| self.is_own(expiry));
+        let own = own.map(|expiry| (&expiry.prefix, expiry.seconds));
+        let expected = wanted
+            .iter()
+            .map(|(prefix, days)| (prefix, u64::from(*days) * DAY));
+        if BTreeMap::from_iter(own) != BTreeMap::from_iter(expected) {
+            return Code::OperationAborted
+                .fail("another request has changed the rules at the same time; send them again");
+        }
         self.apply(change).await
     }
 
