@@ -90,6 +90,26 @@ def test_acl_must_agree_with_the_policy(network, s3, bucket):
         s3.put_bucket_acl(Bucket=bucket, ACL="private")
 
 
+def test_new_bucket_cannot_be_private_under_a_public_name(network, s3, bucket):
+    publish(network, f"{bucket}/")
+    s3.create_bucket(Bucket=bucket, ACL="private")
+    s3.delete_bucket(Bucket=bucket)
+    with refused("AccessDenied"):
+        s3.create_bucket(Bucket=bucket, ACL="private")
+
+
+def test_key_for_a_folder_does_not_take_hidden_settings_for_unset(network, gateway, s3, bucket):
+    publish(network, f"{bucket}/site/")
+    rule = {"AllowedOrigins": ["*"], "AllowedMethods": ["GET"]}
+    s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": [rule]})
+    limited = s3_client(gateway, network.access_key(network.token("client", f"--prefix={bucket}/own/")))
+    for name in ("get_bucket_policy", "delete_bucket_policy", "get_bucket_cors", "delete_bucket_cors"):
+        with refused("AccessDenied"):
+            getattr(limited, name)(Bucket=bucket)
+    limited.create_bucket(Bucket=bucket, ACL="private")
+    limited.put_object(Bucket=bucket, Key="own/a", ACL="private")
+
+
 def test_key_for_another_folder_reads_what_a_stranger_can(network, gateway, s3, bucket):
     publish(network, f"{bucket}/site/")
     for name in ("site/a", "private"):
@@ -104,12 +124,18 @@ def test_key_for_another_folder_reads_what_a_stranger_can(network, gateway, s3, 
     assert [answer.status_code for answer in answers] == [200, 403]
 
 
-def test_encrypted_files_need_their_own_consent(network, key, bucket):
+def test_encrypted_files_need_their_own_consent(network, key, s3, bucket):
     network.run("coordinator", "key", "create", "content.key")
-    encrypting = network.add_gateway("--encryption-key=content.key")
+    encrypting = network.add_gateway("--encryption-key=content.key", "--allow-unencrypted")
     s3_client(encrypting, key).put_object(Bucket=bucket, Key="a", Body=b"secret")
     publish(network, f"{bucket}/")
     assert statuses(encrypting, f"{bucket}/a") == [403, 401]
+    s3.put_object(Bucket=bucket, Key="plain")
+    copy = {"Bucket": bucket, "Key": "copy", "CopySource": f"{bucket}/plain", "ACL": "private"}
+    with refused("AccessDenied"):
+        s3_client(encrypting, key).copy_object(**copy)
+    s3_client(encrypting, key).copy_object(**copy, ServerSideEncryption="AES256")
+    assert statuses(encrypting, f"{bucket}/copy") == [403, 401]
     publish(network, f"{bucket}/", "including-encrypted")
     assert requests.get(f"{encrypting.s3}/{bucket}/a").content == b"secret"
 

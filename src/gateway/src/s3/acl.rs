@@ -1,7 +1,6 @@
 //! Access control lists. None is stored: they show what the policy of a folder says, and only an equal one can be written.
 
 use axum::body::Body;
-use axum::http::Method;
 use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
 use serde_json::json;
@@ -70,8 +69,9 @@ impl Call {
         })
     }
 
-    /// Returns the public folders in the bucket, as far as the caller may see them.
+    /// Returns the public folders in the bucket.
     pub(super) async fn public_folders(&self) -> Result<Vec<String>> {
+        self.require_whole_bucket().await?;
         let bucket = self.id();
         let policies = self.files.look_up(self.files.api().policies()).await?.items;
         let public = policies
@@ -141,19 +141,21 @@ impl Call {
         })
     }
 
-    /// Checks the ACL of a new object or bucket.
-    pub(super) async fn check_canned_acl(&self) -> Result<()> {
-        let is_creation =
-            matches!(self.request.method, Method::PUT | Method::POST) && self.parameter("acl").is_none();
+    /// Checks the header `x-amz-acl` of a request that creates an object or a bucket.
+    pub(super) async fn check_canned_acl(&self, is_encrypted: bool) -> Result<()> {
         match self.canned_acl()? {
-            // Some clients create their bucket before each upload, and say `private` by default.
-            Some(false) if self.key.is_empty() => Ok(()),
-            Some(wants_public) if is_creation => {
-                self.check_publicity(wants_public, self.files.gateway.encrypts())
-                    .await
-            }
-            _ => Ok(()),
+            Some(wants_public) => self.check_publicity(wants_public, is_encrypted).await,
+            None => Ok(()),
         }
+    }
+
+    /// Like [`Self::check_canned_acl`], for a bucket that exists already. Some clients create theirs before each upload, and say
+    /// `private` by default.
+    pub(super) async fn check_repeated_acl(&self) -> Result<()> {
+        if self.canned_acl()? == Some(true) {
+            self.check_publicity(true, self.files.gateway.encrypts()).await?;
+        }
+        Ok(())
     }
 
     /// Checks that the bucket or the object exists. Returns true if the object, or a new one in the bucket, is encrypted.

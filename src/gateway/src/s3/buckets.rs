@@ -86,6 +86,15 @@ impl Call {
         }
     }
 
+    /// Refuses a caller whose prefix is inside the bucket. The settings that it cannot see would seem to be unset.
+    pub(super) async fn require_whole_bucket(&self) -> Result<()> {
+        let folder = id_of(&self.bucket, "");
+        self.files
+            .look_up(self.files.api().upload_limits(Some(&folder)))
+            .await?;
+        Ok(())
+    }
+
     pub(super) async fn locate_bucket(&self) -> Result<Response> {
         self.require_bucket(&self.bucket).await?;
         let region = self.region();
@@ -113,12 +122,16 @@ impl Call {
     pub(super) async fn create_bucket(&self, body: Body) -> Result<Response> {
         let exists = self.has_bucket(&self.bucket).await?;
         self.document::<Configuration>(body, self.checksum()?).await?;
-        if !exists {
+        if exists {
+            self.check_repeated_acl().await?;
+        } else {
             if !is_valid_name(&self.bucket) {
                 return Code::InvalidBucketName.fail(
                     "a bucket needs a host name of 3 to 63 lowercase letters, digits, dots and hyphens",
                 );
             }
+            // A policy outlives the bucket that had this name before.
+            self.check_canned_acl(self.files.gateway.encrypts()).await?;
             self.create_entry().await?;
         }
         Ok([("location", self.request.uri.path())].into_response())

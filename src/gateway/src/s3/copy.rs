@@ -112,8 +112,15 @@ impl Call {
 
         let condition = self.check_write().await?;
         let algorithm = wanted.or(kept);
-        let (digests, is_encrypted) = if algorithm != kept || wants_encryption && !source.is_encrypted() {
-            // Only the content itself yields another checksum, or an encrypted copy.
+        // Only the content itself yields another checksum, or an encrypted copy.
+        let needs_content = algorithm != kept || wants_encryption && !source.is_encrypted();
+        let is_encrypted = if needs_content {
+            self.files.gateway.encrypts()
+        } else {
+            source.is_encrypted()
+        };
+        self.check_canned_acl(is_encrypted).await?;
+        let digests = if needs_content {
             let ending = Ending {
                 condition,
                 ..described.unwrap_or_else(|| chosen_values(&source))
@@ -123,7 +130,7 @@ impl Call {
                 .files
                 .store(WriteTarget::at_start(self.id(), ending), content)
                 .await?;
-            (stored.digests, self.files.gateway.encrypts())
+            stored.digests
         } else {
             let copy = ComposeFileRequest {
                 file_id: self.id(),
@@ -131,7 +138,7 @@ impl Call {
                 ..composition(&source, described)
             };
             self.files.compose(&copy).await?;
-            (source.digests.clone(), source.is_encrypted())
+            source.digests.clone()
         };
         let result = Xml::default()
             .digests(&digests)

@@ -105,7 +105,6 @@ async fn answer(gateway: &Arc<Gateway>, request: Parts, body: Body) -> Result<Re
         (_, "") => bucket_operation(&call, resource, body)?,
         _ => object_operation(&call, resource, body)?,
     };
-    call.check_canned_acl().await?;
     operation.await
 }
 
@@ -140,6 +139,12 @@ fn bucket_operation<'c>(call: &'c Call, resource: &'c str, body: Body) -> Result
         ("GET", "acl") => call.get_acl().boxed(),
         ("PUT", "acl") => call.put_acl(body).boxed(),
         ("GET", "policy") => call.get_policy().boxed(),
+        ("PUT", "policy") => {
+            return Code::NotImplemented.fail(
+                "bucket policies cannot be set; an operator makes a folder public or private with \
+                 `coordinator policy set FOLDER/ --public on` or `off`",
+            );
+        }
         ("GET", "cors") => call.get_cors().boxed(),
         ("PUT", "cors") => call.put_cors(body).boxed(),
         ("DELETE", "cors") => call.delete_cors().boxed(),

@@ -235,6 +235,7 @@ impl Call {
             }
         }
         self.require_bucket(&self.bucket).await?;
+        self.check_canned_acl(self.files.gateway.encrypts()).await?;
         self.files.check_target(&self.id(), NameRules::S3).await?;
         let target = WriteTarget::at_start(self.id(), ending);
         self.files.store(target, no_content()).await?;

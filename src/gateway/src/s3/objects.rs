@@ -124,6 +124,7 @@ impl Call {
 
     pub(super) async fn store_object(&self, mut content: Incoming) -> Result<Digests> {
         let mut target = WriteTarget::at_start(self.id(), self.describe()?);
+        self.check_canned_acl(self.files.gateway.encrypts()).await?;
         let conditions = Conditions::of(&self.request.headers, "");
         let checks = UploadChecks {
             used_prefix: Some(id_of(&self.bucket, "")),

@@ -92,6 +92,7 @@ impl Call {
         let id = self.id();
         let entry = found(self.files.look_up(self.files.api().file_info(&id)).await)?;
         if entry.is_none() {
+            self.require_whole_bucket().await?;
             self.require_bucket(&self.bucket).await?;
         }
         Ok(entry.and_then(|found| found.file_info))

@@ -100,7 +100,6 @@ pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Bod
     // The signature does not cover the request's own headers.
     request.headers = headers_from(&fields, gateway.encrypts())?;
     let call = Call::of_caller(files, request, address)?;
-    call.check_canned_acl().await?;
     let checksum = call.checksum()?;
     let expected = Expected {
         algorithm: checksum.as_ref().map(|checksum| checksum.algorithm),
