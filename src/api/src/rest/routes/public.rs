@@ -4,9 +4,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
-use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, ZONE};
 use zephyrfs_proto::coordinator::GetFileInfoResponse;
-use zephyrfs_proto::rest::{CorsRules, FileAccess, NodeRecord};
+use zephyrfs_proto::rest::{CorsRules, FileAccess};
 use zephyrfs_service::{At, Limits};
 use zephyrfs_tls::ChunkOperation;
 
@@ -74,26 +73,10 @@ async fn public_file(
     let chunks = places_to_read(&access);
     if !chunks.is_empty() {
         let context = context.following(index);
-        let nodes = describe_nodes(&state, &context, &chunks).await?;
-        access.nodes = nodes.into_iter().map(for_strangers).collect();
+        access.nodes = describe_nodes(&state, &context, &chunks).await?;
         access.tickets = Some(issue(&state, context, ChunkOperation::Read, chunks).await?);
     }
     Ok(JsonResponse::ok(Some(index), access))
-}
-
-/// Keeps only what a reader needs in order to choose a node.
-fn for_strangers(mut node: NodeRecord) -> NodeRecord {
-    node.addresses.truncate(1);
-    node.capabilities
-        .retain(|name, _| [CHUNKS_HTTP, REGION, ZONE].contains(&name.as_str()));
-    NodeRecord {
-        node_id: node.node_id,
-        addresses: node.addresses,
-        capabilities: node.capabilities,
-        status: node.status,
-        is_neighbour: node.is_neighbour,
-        ..NodeRecord::default()
-    }
 }
 
 /// Get the CORS rules of a bucket

@@ -4,6 +4,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_core::row::route::is_encrypted;
+use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, ZONE};
 use zephyrfs_proto::coordinator::{
     BeginUploadsResponse, ChunkOnNode, GetFileInfoResponse, IssueTicketsRequest, IssueTicketsResponse,
 };
@@ -178,9 +179,24 @@ pub(super) async fn describe_nodes(
     let mut records = Vec::new();
     for place in places {
         let node = state.service.nodes.node(place.node_id.clone(), context.clone());
-        records.push(listed_record(node.await?.value, &context.scope));
+        records.push(for_reader(listed_record(node.await?.value, &context.scope)));
     }
     Ok(records)
+}
+
+/// Keeps only what a reader needs in order to choose a node. The rest would make each lookup slower, and is not for strangers.
+fn for_reader(mut node: NodeRecord) -> NodeRecord {
+    node.addresses.truncate(1);
+    node.capabilities
+        .retain(|name, _| [CHUNKS_HTTP, REGION, ZONE].contains(&name.as_str()));
+    NodeRecord {
+        node_id: node.node_id,
+        addresses: node.addresses,
+        capabilities: node.capabilities,
+        status: node.status,
+        is_neighbour: node.is_neighbour,
+        ..NodeRecord::default()
+    }
 }
 
 pub(super) async fn issue(
