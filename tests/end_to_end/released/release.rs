@@ -95,7 +95,9 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 21] = [
+const ADDED_FIELDS: [&str; 23] = [
+    "public",
+    "is_lifecycle_rule",
     "encryption",
     "content_type",
     "expire_after",
