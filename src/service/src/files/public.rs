@@ -90,7 +90,8 @@ impl Files {
         bucket: &str,
         context: &RequestContext,
     ) -> Result<At<String>, ServiceError> {
-        let entry: FileId = validate::id(&self.base.limits.for_files(), "id", format!("{bucket}/"))?;
+        let bucket: FileId = validate::id(&self.base.limits.for_files(), "id", bucket.to_owned())?;
+        let entry = FileId::from(format!("{bucket}/").as_str());
         let At { index, value: view } = self.base.view_of_files(&[&entry], context).await?;
         let metadata = view.files.get(&entry).and_then(|row| row.metadata.as_ref());
         let rules = metadata.and_then(|metadata| metadata.values.get(Metadata::CORS_RULES));
