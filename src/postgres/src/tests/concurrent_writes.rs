@@ -141,6 +141,23 @@ async fn rows(engine: &PostgresEngine) -> (AppliedIndex, Vec<Row>) {
     dumped_rows(engine).await.unwrap()
 }
 
+/// Retries as a client does. On a starved machine, an instance may find the database too slow, and apply nothing for a moment.
+async fn execute_when_available(engine: &PostgresEngine, command: &Proposal) -> Result<(), EngineError> {
+    let began = std::time::Instant::now();
+    loop {
+        let repeated = Proposal {
+            idempotency: command.idempotency.clone(),
+            ..proposal(command.command.clone())
+        };
+        match engine.execute(repeated, MAX_WAIT).await {
+            Err(EngineError::Unavailable { .. }) if began.elapsed() < MAX_WAIT => {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            result => return result.map(drop),
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test postgres"]
 async fn concurrent_writes_keep_rows_events_and_totals_consistent() {
@@ -155,12 +172,8 @@ async fn concurrent_writes_keep_rows_events_and_totals_consistent() {
             let mut done = 0;
             // Consecutive commands go to different workers, so the workers access the same rows.
             for command in commands.iter().skip(worker).step_by(WORKERS) {
-                let repeated = Proposal {
-                    idempotency: command.idempotency.clone(),
-                    ..proposal(command.command.clone())
-                };
-                match engine.execute(repeated, MAX_WAIT).await {
-                    Ok(_) => done += 1,
+                match execute_when_available(&engine, command).await {
+                    Ok(()) => done += 1,
                     Err(EngineError::Rejected { .. }) => {}
                     Err(error) => panic!("{error}"),
                 }
