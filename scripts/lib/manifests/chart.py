@@ -44,7 +44,7 @@ COORDINATORS = {
 RESOURCES = {"requests": {"cpu": "3141m", "memory": "3142Mi"}}
 CHANGED: dict[str, Any] = {
     "replicas": 7,
-    "image": {"repository": "registry/image", "tag": "tag", "pullPolicy": "Always", "pullSecrets": [{"name": "pull"}]},
+    "image": {"repository": "registry/image", "tag": "tag", "pullPolicy": "Never", "pullSecrets": [{"name": "pull"}]},
     "config": {"log": {"level": "warn"}},
     "env": [{"name": "LOG_FORMAT", "value": "text"}, {"name": "CLUSTER_PEERS", "value": "other:8092"}],
     "envFrom": [{"secretRef": {"name": "more-variables"}}],

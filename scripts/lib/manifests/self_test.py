@@ -299,7 +299,7 @@ VIOLATIONS = [
     ("k8s/chart/values.yaml", "separateMachines: true", "separate: true", "additional properties 'separate'"),
     (CHART, '"name" "CLUSTER_REPLICAS"', '"name" "REPLICAS"', "StatefulSet coordinator differs from k8s/overlays/five"),
     (CHART_PATCHES, '"storageClassName"', '"storageClass"', "storageClass"),
-    (CHART_PATCHES, '{{ $_ := set $container "imagePullPolicy" . }}', "", "the value Always has no effect"),
+    (CHART_PATCHES, '{{ $_ := set $container "imagePullPolicy" . }}', "", "the value Never has no effect"),
 ]
 
 
