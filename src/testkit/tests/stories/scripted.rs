@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustix::io::Errno;
 use serde_json::json;
 use tokio::time::sleep;
-use zephyrfs_client::{Request, RetrySafety, rest};
+use zephyrfs_client::{Request, rest};
 use zephyrfs_testkit::simulation::in_virtual_time;
 use zephyrfs_testkit::story::{CHUNK, Kind, World as _};
 
@@ -70,13 +70,11 @@ fn new_chunks_and_a_restart_do_not_hide_a_lost_disk() {
     in_virtual_time(async {
         let mut scene = Scene::start(3, 3).await;
         scene.put("kept", 1).await;
-        scene.put("deleted", 1).await;
+        scene.put("replaced", 1).await;
         sleep(MINUTE).await;
         scene.suffer(Kind::ReplacedDisk, 0, 0).await;
         sleep(MINUTE / 2).await;
-        let deletion = Request::delete(["files", "deleted"], RetrySafety::Idempotent);
-        scene.world.operator().send(&deletion, MINUTE).await.unwrap();
-        scene.put("new", 6).await;
+        scene.put("replaced", 6).await;
         scene.suffer(Kind::Restart, 0, 10).await;
         let chunks = &scene.world.truth()[0].chunks;
         assert_eq!(chunks.len(), 7, "{chunks:?}");
