@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import socket
 
 import pytest
 import requests
@@ -164,9 +165,11 @@ def test_slow_strangers_do_not_starve_users_and_reads_outlast_a_node(network, ga
     publish(network, f"{bucket}/")
     url = f"{gateway.s3}/{bucket}"
     with contextlib.ExitStack() as strangers:
-        for _ in range(140):
-            strangers.enter_context(begin("GET", f"{url}/large"))
-        wait_for(lambda: requests.get(f"{url}/small").status_code == 503, "the limit for strangers")
+        # They arrive until one is refused, for lack of a turn or of space in the spool. The port has room for more.
+        connections = (strangers.enter_context(begin("GET", f"{url}/large")) for _ in range(400))
+        statuses_of_strangers = (connection.recv(12, socket.MSG_WAITALL)[-3:] for connection in connections)
+        assert next(statuses_of_strangers) == b"200"
+        assert b"503" in statuses_of_strangers
         assert s3.get_object(Bucket=bucket, Key="large")["Body"].read() == content
         s3.put_object(Bucket=bucket, Key="new", Body=content[:MIB])
     wait_for(lambda: requests.get(f"{url}/small").ok, "the end of their transfers")
