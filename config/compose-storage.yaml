@@ -37,6 +37,8 @@ services:
     extends:
       file: compose.yaml
       service: coordinator-1
+    environment:
+      FILE_MANAGER_URL: http://localhost:8070
 
   coordinator-2:
     extends:

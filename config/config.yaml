@@ -58,6 +58,8 @@ http:
   # allowed_hosts: [coordinator.example]
   # Proxies whose X-Forwarded-For header identifies the client in the audit log.
   # trusted_proxies: [10.0.0.1]
+  # The file manager of a gateway, as people reach it (FILE_MANAGER_URL). The status page uses it in links.
+  # file_manager_url: https://files.example
 
 coordinator:
   # Desired and maximum number of copies per chunk.

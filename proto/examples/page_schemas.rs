@@ -4,10 +4,12 @@
 use std::io::Write as _;
 
 use utoipa::OpenApi;
-use zephyrfs_proto::rest;
+use zephyrfs_proto::{coordinator, rest};
 
 #[derive(OpenApi)]
 #[openapi(components(schemas(
+    coordinator::ChangePolicyResponse,
+    rest::CallerRecord,
     rest::ClusterStatus,
     rest::DeletionRecord,
     rest::FileHealth,
@@ -15,6 +17,7 @@ use zephyrfs_proto::rest;
     rest::NetworkStatsResponse,
     rest::NodeRecord,
     rest::RepairRecord,
+    rest::TokenRecord,
     rest::WhyAnswer,
 )))]
 struct Page;

@@ -1825,6 +1825,11 @@ pub struct CreateInvitationResponse {
     #[serde(default)]
     #[schema(required)]
     pub grpc_port: u32,
+    /// The text for `store --join`. Without `addresses`, it names the host of this request. Empty in gRPC.
+    #[prost(string, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub line: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinNodeRequest {

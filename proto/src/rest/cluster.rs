@@ -264,6 +264,10 @@ pub struct TokenRecord {
     #[serde(default)]
     #[schema(required)]
     pub prefixes: Vec<String>,
+    /// Of an invitation: the number of nodes that may still join. Null for other tokens.
+    #[serde(default)]
+    #[schema(required)]
+    pub uses_left: Option<u32>,
 }
 
 /// Overview of the API.

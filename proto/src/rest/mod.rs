@@ -16,6 +16,7 @@ mod common;
 mod files;
 mod nodes;
 mod repair;
+mod sharing;
 mod transfers;
 mod values;
 
@@ -25,6 +26,7 @@ pub use common::*;
 pub use files::*;
 pub use nodes::*;
 pub use repair::*;
+pub use sharing::*;
 pub use transfers::*;
 pub use values::{Object, WholeNumber};
 

@@ -250,6 +250,7 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
             StatusCode::INSUFFICIENT_STORAGE,
             "quota exceeded",
         ),
+        Rejection::LinkFull => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "link full"),
         Rejection::QuotaPending { .. } => retryable(
             Code::Unavailable,
             StatusCode::SERVICE_UNAVAILABLE,

@@ -275,6 +275,10 @@ pub enum Rejection {
         /// The rule and the next step, in words.
         reason: String,
     },
+    /// A link for dropping files has no room for another one.
+    #[error("the link has no room for this file; ask its author for a new one")]
+    #[serde(rename = "LinkFull@16")]
+    LinkFull,
 }
 
 impl Rejection {

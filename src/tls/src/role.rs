@@ -54,6 +54,8 @@ pub enum Permission {
     Join,
     /// Reads what may concern any file.
     ReadAll,
+    /// Makes, checks and withdraws its own links of a gateway.
+    Share,
     /// Registers files.
     RegisterFiles,
     /// Deletes files.
@@ -91,6 +93,7 @@ impl Permission {
             | Self::ExplainChunks
             | Self::Read
             | Self::ReadAll
+            | Self::Share
             | Self::WatchDrain => Role::Viewer,
             Self::Join => Role::Invitation,
             Self::RegisterFiles | Self::DeleteFiles => Role::Client,
@@ -141,6 +144,7 @@ impl Role {
             )
             | (Self::JoinedNode, Permission::UseNodes | Permission::ExplainChunks)
             | (Self::Invitation, Permission::Join)
+            | (Self::Viewer | Self::Client, Permission::Share)
             | (Self::Client, Permission::RegisterFiles | Permission::DeleteFiles) => Some(Extent::All),
             (Self::Node, Permission::RegisterFiles | Permission::ActForNode | Permission::ControlNode)
             | (Self::JoinedNode, Permission::ActForNode | Permission::ControlNode | Permission::WatchDrain) => {

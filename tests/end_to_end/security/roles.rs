@@ -83,6 +83,9 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "ActivateNode"
         | "MaintainNode"
         | "UpdateChunkLocations" => &["n1", "operator"],
+        "CreateLink" | "ListLinks" | "GetLink" | "WithdrawLink" | "CountDrop" => {
+            &["viewer", "client", "limited", "operator"]
+        }
         "ListTokens" => &["operator"],
         "GetNetworkStatus" | "GetNetworkStats" | "GetDrainStatus" | "GetRepairStatus" | "GetDeletions"
         | "GetDatabaseStats" | "ListTasks" | "ExplainChunk" | "WhyChunk" | "WhyNode" | "WhyTask"

@@ -2,7 +2,7 @@
 
 use zephyrfs_tls::Permission::{
     self, ActForNode, ControlNode, DeleteFiles, ExplainChunks, Join, Nothing, Operate, Read, ReadAll,
-    RegisterFiles, UseNodes, WatchDrain,
+    RegisterFiles, Share, UseNodes, WatchDrain,
 };
 
 /// An operation of the API.
@@ -50,6 +50,13 @@ static OPERATIONS: &[Operation] = &[
     operation("GetFileVersion", Read),
     operation("ListPolicies", Read),
     operation("IssueTickets", UseNodes),
+    operation("GetCaller", Read),
+
+    operation("CreateLink", Share),
+    operation("ListLinks", Share),
+    operation("GetLink", Share),
+    operation("WithdrawLink", Share),
+    operation("CountDrop", Share),
 
     operation("GetNetworkStatus", ReadAll),
     operation("GetNetworkStats", ReadAll),
@@ -162,11 +169,11 @@ impl Operation {
     }
 
     /// Returns true if a call changes nothing.
-    pub(crate) const fn is_read(self) -> bool {
+    pub(crate) fn is_read(self) -> bool {
         matches!(
             self.permission,
             Read | ReadAll | UseNodes | ExplainChunks | WatchDrain
-        )
+        ) || matches!(self.name, "GetLink" | "ListLinks")
     }
 
     /// Returns true if a replica may answer a call from its own state.

@@ -124,6 +124,7 @@ fields!(created: service::CreatedToken => {
 
 fields!(token: TokenDetails => {
     id,
+    uses_left: token.row.kind.uses_left(),
     name: token.row.name,
     role: token.row.role,
     node_id: token.row.node,

@@ -42,4 +42,4 @@ impl Convert<Verdict> for wire::CheckTicketResponse {
 
 fields!(issued: Tickets => { server_names, node_ca, joined_nodes, tickets, expires_at } for wire::IssueTicketsResponse);
 
-fields!(created: wire::CreateInvitationResponse => { id, token, addresses, grpc_port } for wire::CreateInvitationResponse);
+fields!(created: wire::CreateInvitationResponse => { id, token, addresses, grpc_port, line } for wire::CreateInvitationResponse);

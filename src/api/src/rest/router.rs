@@ -23,8 +23,8 @@ use super::memory::count_memory;
 use super::request::{declared_routes, receive, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
-    admin, checks, chunks, cluster, deletions, files, folders, network, node_states, nodes, policies, public,
-    repair, tasks, tokens, transfers, uploads, watch, welcome, why,
+    admin, checks, chunks, cluster, deletions, files, folders, links, network, node_states, nodes, policies,
+    public, repair, tasks, tokens, transfers, uploads, watch, welcome, why,
 };
 use super::slow::follow_request;
 use super::state::RestState;
@@ -69,6 +69,7 @@ impl Rest {
             request_timeout,
             cors_origins,
             allowed_hosts,
+            file_manager_url,
         } = options;
         let cors = cors::layer(&cors_origins)?;
         let (router, mut description) = described_routes();
@@ -82,6 +83,7 @@ impl Rest {
             request_timeout,
             open_addresses: open_addresses.into(),
             gate: gate.clone(),
+            file_manager_url: file_manager_url.into(),
         };
         // The last layer sees a request first. So all requests are counted, and error responses have CORS headers too.
         let router = router
@@ -162,6 +164,7 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .merge(network::routes())
         .merge(cluster::routes())
         .merge(tokens::routes())
+        .merge(links::routes())
         .merge(admin::routes())
         .split_for_parts()
 }
@@ -185,6 +188,8 @@ pub struct RestOptions {
     pub cors_origins: Vec<String>,
     /// Host names under which the API answers.
     pub allowed_hosts: AllowedHosts,
+    /// URL of a gateway's file manager, for the status page. Empty if there is none.
+    pub file_manager_url: String,
 }
 
 impl Default for RestOptions {
@@ -198,6 +203,7 @@ impl Default for RestOptions {
             request_timeout: Duration::from_secs(30),
             cors_origins: vec!["*".to_owned()],
             allowed_hosts: AllowedHosts::default(),
+            file_manager_url: String::new(),
         }
     }
 }

@@ -24,4 +24,6 @@ pub(super) struct RestState {
     pub(super) gate: Gate,
     /// Addresses at which everybody may change data.
     pub(super) open_addresses: Arc<[String]>,
+    /// Empty if it is not known.
+    pub(super) file_manager_url: Arc<str>,
 }

@@ -1,9 +1,9 @@
-//! Routes for tokens, invitations and certificates.
+//! Routes for tokens, invitations, certificates and the links of gateways.
 
 use zephyrfs_proto::coordinator::{CreateInvitationRequest, CreateInvitationResponse};
 use zephyrfs_proto::rest::{
-    CheckRelayPassResponse, CreateTokenRequest, CreatedToken, List, RevokeCertificateRequest, Success,
-    TokenRecord,
+    CallerRecord, CheckRelayPassResponse, CountDropRequest, CreateLinkRequest, CreateTokenRequest,
+    CreatedToken, LinkRecord, List, RevokeCertificateRequest, Success, TokenRecord,
 };
 use zephyrfs_tls::joined::RelayCredentials;
 
@@ -11,6 +11,36 @@ use super::{Api, ApiCall, Pages};
 use crate::{Request, RetrySafety};
 
 impl Api {
+    /// Returns the name and the rights of this client. Releases before 0.19 lack this route, and those for links.
+    pub fn caller(&self) -> ApiCall<'static, CallerRecord> {
+        self.get(&["caller"])
+    }
+
+    /// Records a link of a gateway. A retry may leave a second record, which expires unused.
+    pub fn create_link(&self, link: &CreateLinkRequest) -> ApiCall<'static, LinkRecord> {
+        self.post(&["links"], link, RetrySafety::Idempotent)
+    }
+
+    /// Lists this client's links that are still valid.
+    pub fn links(&self) -> ApiCall<'static, List<LinkRecord>> {
+        self.get(&["links"])
+    }
+
+    /// Returns one of them. The call fails with status 404 if the link has ended.
+    pub fn link<'r>(&self, id: &'r str) -> ApiCall<'r, LinkRecord> {
+        self.get(&["links", id])
+    }
+
+    /// Ends a link.
+    pub fn withdraw_link<'r>(&self, id: &'r str) -> ApiCall<'r, Success> {
+        self.call(Request::delete(["links", id], self.new_key()))
+    }
+
+    /// Counts a file against the room of a link. The call fails with status 409 if it does not fit.
+    pub fn count_drop<'r>(&self, id: &'r str, file: &CountDropRequest) -> ApiCall<'r, Success> {
+        self.post(&["links", id, "drops"], file, self.new_key())
+    }
+
     /// Lists tokens, without their secret parts, and revoked certificates.
     pub fn tokens(&self) -> Pages<List<TokenRecord>> {
         Pages::new(self, Request::get(["tokens"]))

@@ -26,6 +26,13 @@ pub struct Json<T> {
     decoded: PhantomData<fn() -> T>,
 }
 
+impl<T> Json<T> {
+    /// Returns the endpoint that has sent it.
+    pub fn url(&self) -> &str {
+        &self.response.url
+    }
+}
+
 impl<'r, T: DeserializeOwned> ApiCall<'r, T> {
     pub(super) fn new(api: &Api, request: Result<Request<'r>, ClientError>) -> Self {
         Self {

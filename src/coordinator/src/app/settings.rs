@@ -294,6 +294,7 @@ pub(super) fn rest_options(
         body_memory,
         request_timeout: config.limits.request_timeout,
         cors_origins: config.http.cors_origins.clone(),
+        file_manager_url: config.http.file_manager_url.clone().unwrap_or_default(),
     }
 }
 

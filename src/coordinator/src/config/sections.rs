@@ -171,6 +171,8 @@ section! {
         allowed_hosts: Vec<String> = optional(Kind::HostNames).env("HTTP_ALLOWED_HOSTS"),
         /// IP addresses of proxies whose `X-Forwarded-For` header identifies the client in the audit log
         trusted_proxies: Vec<IpAddr> = optional(Kind::IpAddresses),
+        /// URL of a gateway's file manager, as people reach it; the status page links to it, and uses it in the links for new users
+        file_manager_url: Option<String> = optional(Kind::ServerUrl).env("FILE_MANAGER_URL"),
     }
 }
 

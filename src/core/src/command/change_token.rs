@@ -8,8 +8,8 @@ use crate::id::NodeId;
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::row::capability::REGION;
-use crate::row::{Fingerprint, TokenKind, TokenRow};
-use crate::units::Millis;
+use crate::row::{Fingerprint, LinkOperation, TokenKind, TokenRow};
+use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
 /// A change of one token.
@@ -60,6 +60,14 @@ pub enum TokenChange {
         /// Digest of the secret that the node has chosen.
         digest: Fingerprint,
     },
+    /// Counts a file against the room of a link for dropping files.
+    #[serde(rename = "CountDrop@16")]
+    CountDrop {
+        /// Size of the file.
+        size: ByteSize,
+        /// The file was counted before, and will not arrive.
+        is_given_up: bool,
+    },
 }
 
 impl TokenChange {
@@ -86,7 +94,7 @@ impl ChangeToken {
                 Some(node.clone())
             }
             TokenChange::Assign { node } => Some(node.clone()),
-            TokenChange::Create { .. } | TokenChange::Revoke => None,
+            TokenChange::Create { .. } | TokenChange::Revoke | TokenChange::CountDrop { .. } => None,
         };
         ReadSet {
             tokens,
@@ -210,6 +218,21 @@ impl ChangeToken {
             TokenChange::Revoke => {
                 known.ok_or_else(unknown)?;
                 Mutation::DeleteToken(self.token.clone())
+            }
+            TokenChange::CountDrop { size, is_given_up } => {
+                let mut row = known.ok_or_else(unknown)?.clone();
+                let TokenKind::Link(link) = &mut row.kind else {
+                    return Err(unknown());
+                };
+                let LinkOperation::Drop(room) = &mut link.operation else {
+                    return Err(unknown());
+                };
+                *room = if *is_given_up {
+                    room.without_file(*size)
+                } else {
+                    room.with_file(*size).ok_or(Rejection::LinkFull)?
+                };
+                Mutation::PutToken(self.token.clone(), row)
             }
             TokenChange::Assign { node } => {
                 let known = known.ok_or_else(unknown)?;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Announcement, Fingerprint};
+use super::{Announcement, Fingerprint, Link};
 use crate::id::NodeId;
 use crate::units::{Millis, Timestamp};
 
@@ -77,14 +77,29 @@ pub enum TokenKind {
         /// The number that stands for the lost cluster in the labels of its backups.
         lost_cluster: u64,
     },
+    /// A link of a gateway. The id of the row begins with a text for its author.
+    #[serde(rename = "Link@16")]
+    Link(Box<Link>),
 }
 
 impl TokenKind {
-    /// Returns true if replicas keep the row for themselves, so that it is no credential of a caller.
+    /// Returns the number of nodes that may still join, if this is an invitation.
+    pub const fn uses_left(&self) -> Option<u32> {
+        match self {
+            Self::Invitation { uses, .. } => Some(*uses),
+            _ => None,
+        }
+    }
+
+    /// Returns true if the row is no credential of a caller, so that the list of tokens leaves it out.
     pub const fn is_internal(&self) -> bool {
         matches!(
             self,
-            Self::TicketKey | Self::ExpiringCertificate | Self::Replica(_) | Self::Recovery { .. }
+            Self::TicketKey
+                | Self::ExpiringCertificate
+                | Self::Replica(_)
+                | Self::Recovery { .. }
+                | Self::Link(_)
         )
     }
 }

@@ -10,8 +10,8 @@ use zephyrfs_core::command::{
     UnregisterNode, UpdateChunkLocations, UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
 };
 use zephyrfs_core::row::{
-    AfterDrain, Announcement, Attributes, Cause, DataSettings, FileKind, Fingerprint, KeptBackup, Knowledge,
-    Metadata, NodeStatus, TaskKind, TaskReason, TokenKind,
+    AfterDrain, Announcement, Attributes, Cause, DataSettings, DropRoom, FileKind, Fingerprint, KeptBackup,
+    Knowledge, Link, LinkOperation, Metadata, NodeStatus, TaskKind, TaskReason, TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{
@@ -415,6 +415,7 @@ golden!(rejections, "rejection", Rejection {
     Rejection::NotEncrypted { .. } => Rejection::NotEncrypted { prefix: "p".into() },
     Rejection::CannotJoin { .. } => Rejection::CannotJoin { node: node("n"), reason: "r".into() },
     Rejection::NeedsOperator { .. } => Rejection::NeedsOperator { node: node("n"), reason: "r".into() },
+    Rejection::LinkFull => Rejection::LinkFull,
 });
 
 #[test]
@@ -576,6 +577,13 @@ fn commands_with_content_of_version_16() {
             change: TokenChange::note("n".to_owned(), kind, None),
         })
     };
+    let link = |operation| {
+        create(TokenKind::Link(Box::new(Link {
+            file: file_id(),
+            operation,
+            named_since: Some(time(5)),
+        })))
+    };
     let commands = [
         Command::UpdateCluster(UpdateCluster::Hold),
         Command::UpdateCluster(UpdateCluster::WantBackup),
@@ -587,6 +595,18 @@ fn commands_with_content_of_version_16() {
         Command::ReviewDisks(ReviewDisks {
             confined: vec![(node("node-1"), true)],
             ..ReviewDisks::default()
+        }),
+        link(LinkOperation::Read),
+        link(LinkOperation::ReadVersion("v".to_owned())),
+        link(LinkOperation::Write),
+        link(LinkOperation::Delete),
+        link(LinkOperation::Drop(DropRoom::new(ByteSize::new(9)))),
+        Command::ChangeToken(ChangeToken {
+            token: "t".to_owned(),
+            change: TokenChange::CountDrop {
+                size: ByteSize::new(2),
+                is_given_up: true,
+            },
         }),
     ];
     crate::fixture::compare(

@@ -2,8 +2,8 @@
 
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use axum::http::uri::Authority;
 use percent_encoding::percent_decode_str;
+use zephyrfs_server::http::name_in;
 
 use crate::failure::{Code, Failure, Result};
 use crate::files::text;
@@ -24,11 +24,6 @@ pub(super) struct Address {
     pub(super) is_hosted: bool,
 }
 
-fn name_in(host: &str) -> Option<String> {
-    let authority: Authority = host.trim().parse().ok()?;
-    Some(authority.host().trim_end_matches('.').to_ascii_lowercase())
-}
-
 /// Returns the part of a name before a domain.
 fn below<'n>(name: &'n str, domain: &str) -> Option<&'n str> {
     name.strip_suffix(domain)?.strip_suffix('.')
@@ -36,7 +31,7 @@ fn below<'n>(name: &'n str, domain: &str) -> Option<&'n str> {
 
 impl S3Hosts {
     pub(crate) fn new(domains: &[String], other_names: &[String]) -> Self {
-        let others = other_names.iter().filter_map(|name| name_in(name));
+        let others = other_names.iter().filter_map(|name| name_in(name.trim()));
         Self {
             domains: domains.to_vec(),
             known: others.chain(["localhost".to_owned()]).collect(),

@@ -60,7 +60,7 @@ impl AllowedHosts {
 }
 
 /// Returns the name in `NAME` or `NAME:PORT`, in lower case and without a final dot.
-fn name_in(host: &str) -> Option<String> {
+pub fn name_in(host: &str) -> Option<String> {
     let authority: Authority = host.parse().ok()?;
     Some(authority.host().trim_end_matches('.').to_ascii_lowercase())
 }

@@ -13,6 +13,6 @@ mod slots;
 mod unread_body;
 
 pub use connection::Direct;
-pub use hosts::{AllowedHosts, ForeignHost};
+pub use hosts::{AllowedHosts, ForeignHost, name_in};
 pub use options::ServerOptions;
 pub use serve::{serve, serve_with_relays};

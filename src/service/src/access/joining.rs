@@ -176,6 +176,7 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
                 id: value.id,
                 addresses,
                 grpc_port: joining.port.into(),
+                line: String::new(),
             },
         })
     }

@@ -4,6 +4,7 @@ mod authors;
 mod expiring;
 mod forwarding;
 mod joining;
+mod links;
 mod reaching;
 mod tickets;
 mod tokens;

@@ -13,12 +13,13 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{Fingerprint, TokenKind, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
-use zephyrfs_tls::{TOKEN_PREFIX, Ticket, secret_digest, serial_number, token_id};
+use zephyrfs_proto::rest::CallerRecord;
+use zephyrfs_tls::{Permission, TOKEN_PREFIX, Ticket, secret_digest, serial_number, token_id};
 
 use super::Access;
 use crate::base::{
-    Credential, Fingerprinter, Identity, InvalidField, ListPage, PageQuery, RequestContext, ServiceError,
-    decode_token, encode_token, local, unexpected_response, validate,
+    Credential, Fingerprinter, Identity, InvalidField, ListPage, PageQuery, RequestContext, Scope,
+    ServiceError, decode_token, encode_token, local, unexpected_response, validate,
 };
 
 /// Number of hex digits of the id and of the secret.
@@ -168,6 +169,20 @@ impl Access {
             next_page_token: page.next.as_deref().map(encode_token),
         };
         Ok(At { index, value })
+    }
+
+    /// Describes the sender of a request, so that a page can offer only what it may do.
+    pub fn describe_caller(&self, scope: &Scope) -> CallerRecord {
+        let identity = scope.identity();
+        CallerRecord {
+            name: identity.map(|identity| identity.name.clone()).unwrap_or_default(),
+            expires_at: identity.and_then(|identity| identity.expires_at),
+            readable: scope.prefixes_with(Permission::Read),
+            writable: scope.prefixes_with(Permission::DeleteFiles),
+            is_operator: !scope.prefixes_with(Permission::Operate).is_empty(),
+            keep_deleted_seconds: self.base.settings().gc_grace.as_secs(),
+            file_manager_url: String::new(),
+        }
     }
 
     /// Revokes a token. Other replicas accept it for another second.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use zephyrfs_core::Rejection;
 use zephyrfs_core::command::Author;
 use zephyrfs_core::id::{FileId, NodeId};
+use zephyrfs_tls::Permission;
 
 use super::error::ServiceError;
 use super::identity::{Identity, Reach};
@@ -124,6 +125,19 @@ impl Scope {
         match self.reach() {
             Reach::Files(prefixes) => Some(prefixes),
             Reach::All | Reach::OwnNode => None,
+        }
+    }
+
+    /// Returns the starts of the ids for which the caller has a permission, whatever its operation is. An empty one covers all.
+    pub(crate) fn prefixes_with(&self, permission: Permission) -> Vec<String> {
+        let reach = match self.identity() {
+            _ if !self.is_enforced() => Some(Reach::All),
+            identity => identity.and_then(|identity| identity.reach(permission)),
+        };
+        match reach {
+            Some(Reach::All) => vec![String::new()],
+            Some(Reach::Files(prefixes)) => prefixes,
+            Some(Reach::OwnNode) | None => Vec::new(),
         }
     }
 

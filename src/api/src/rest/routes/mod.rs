@@ -10,6 +10,7 @@ pub(super) mod cluster;
 pub(super) mod deletions;
 pub(super) mod files;
 pub(super) mod folders;
+pub(super) mod links;
 mod lists;
 pub(super) mod network;
 pub(super) mod node_states;

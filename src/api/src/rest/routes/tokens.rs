@@ -1,34 +1,40 @@
 //! Routes for tokens, certificates and tickets.
 
-use axum::extract::State;
-use axum::http::StatusCode;
+use std::convert::Infallible;
+
+use axum::extract::{FromRequestParts, State};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, header};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_proto::coordinator::{
     CreateInvitationRequest, CreateInvitationResponse, IssueTicketsRequest, IssueTicketsResponse,
 };
 use zephyrfs_proto::rest::CheckRelayPassResponse;
+use zephyrfs_server::http::name_in;
 use zephyrfs_service::{Limits, PageQuery};
 use zephyrfs_tls::joined::RelayCredentials;
+use zephyrfs_tls::{Invitation, from_pem};
 
 use super::lists::PageParams;
 use crate::convert::Convert;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
-    self, CreateTokenRequest, CreatedToken, ErrorBody, Id, List, RevokeCertificateRequest, Success,
-    TokenRecord,
+    self, CallerRecord, CreateTokenRequest, CreatedToken, ErrorBody, Id, List, RevokeCertificateRequest,
+    Success, TokenRecord,
 };
 use crate::rest::request::{
     FreshnessParams, FromQuery, IdempotencyParams, JsonBody, PathId, Query, QueryPairs, ReadContext,
     WriteContext,
 };
-use crate::rest::response::{ApiResult, respond};
+use crate::rest::response::{ApiResult, JsonResponse, respond};
 use crate::rest::state::RestState;
 
 pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     OpenApiRouter::default()
         .routes(routes!(list, create))
         .routes(routes!(revoke))
+        .routes(routes!(caller))
         .routes(routes!(invite))
         .routes(routes!(revoke_certificate))
         .routes(routes!(issue_tickets))
@@ -73,6 +79,22 @@ pub(in crate::rest) async fn list(
         state.service.access.list_tokens(page, context).await,
         dto::list_page,
     )
+}
+
+/// Get the name and the rights of the caller
+#[utoipa::path(
+    get, path = "/api/v1/caller", operation_id = "get_caller", tag = "access",
+    responses((status = 200, description = "The caller", body = CallerRecord)),
+)]
+async fn caller(
+    State(state): State<RestState>,
+    WriteContext(context): WriteContext,
+) -> ApiResult<CallerRecord> {
+    let caller = CallerRecord {
+        file_manager_url: state.file_manager_url.to_string(),
+        ..state.service.access.describe_caller(&context.scope)
+    };
+    Ok(JsonResponse::ok(None, caller))
 }
 
 /// Revoke a token
@@ -199,7 +221,7 @@ async fn check_relay_pass(
 
 /// Create an invitation for storage nodes
 ///
-/// `coordinator node invite` makes one line of the response and the CA. It is listed and revoked like a token.
+/// It is listed and revoked like a token.
 #[utoipa::path(
     post, path = "/api/v1/invitations", operation_id = "create_invitation", tag = "access",
     request_body = CreateInvitationRequest,
@@ -211,10 +233,45 @@ async fn check_relay_pass(
 async fn invite(
     State(state): State<RestState>,
     WriteContext(context): WriteContext,
+    RequestedHost(host): RequestedHost,
     JsonBody(body): JsonBody<CreateInvitationRequest>,
 ) -> ApiResult<CreateInvitationResponse> {
-    respond(
-        state.service.access.create_invitation(body, context).await,
-        Convert::convert,
-    )
+    let node = body.node_id.clone();
+    let authorities = state.service.directory.current()?.authorities;
+    let created = state.service.access.create_invitation(body, context).await;
+    respond(created, |created| {
+        let mut addresses = created.addresses.clone();
+        if addresses.is_empty() {
+            addresses.push(format!("{host}:{}", created.grpc_port));
+        }
+        let invitation = Invitation {
+            coordinators: addresses
+                .iter()
+                .map(|address| format!("https://{address}"))
+                .collect(),
+            token: created.token.clone(),
+            node,
+            authorities: from_pem(&authorities.join("\n")),
+        };
+        CreateInvitationResponse {
+            line: invitation.reveal(),
+            ..created
+        }
+    })
+}
+
+/// The name under which the caller has reached this replica.
+struct RequestedHost(String);
+
+impl<S: Sync> FromRequestParts<S> for RequestedHost {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        let header = parts
+            .headers
+            .get(header::HOST)
+            .and_then(|host| host.to_str().ok());
+        let name = header.or(parts.uri.host()).and_then(name_in);
+        Ok(Self(name.unwrap_or_else(|| "localhost".to_owned())))
+    }
 }

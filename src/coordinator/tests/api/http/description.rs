@@ -139,6 +139,8 @@ async fn request_body_examples_are_valid_requests() {
         ("/api/v1/invitations", "post", "", 409),
         ("/api/v1/tokens", "post", "", 201),
         ("/api/v1/tickets", "post", "", 200),
+        ("/api/v1/links", "post", "", 201),
+        ("/api/v1/links/{id}/drops", "post", "unknown", 404),
         ("/api/v1/certificates/revoke", "post", "", 200),
         // Repair does not run here.
         ("/api/v1/repair/throttle", "post", "", 503),
@@ -194,6 +196,8 @@ async fn common_parameters_and_headers_are_described() {
                 "relay-admission",
                 "public-files",
                 "cors-rules",
+                "caller",
+                "links",
             ]
             .iter()
             .any(|name| path["/api/v1/".len()..].starts_with(name));
