@@ -69,6 +69,8 @@ pub(crate) struct Failure {
     pub(crate) code: Code,
     pub(crate) message: String,
     pub(crate) header: Option<(&'static str, String)>,
+    /// The message is made of sentences that a page can show as they are.
+    is_for_people: bool,
 }
 
 impl Code {
@@ -77,6 +79,15 @@ impl Code {
             code: self,
             message: message.to_string(),
             header: None,
+            is_for_people: false,
+        }
+    }
+
+    /// Like [`Self::with`], for sentences that a page can show as they are.
+    pub(crate) fn tell(self, sentences: impl Display) -> Failure {
+        Failure {
+            is_for_people: true,
+            ..self.with(sentences)
         }
     }
 
@@ -131,6 +142,34 @@ impl Failure {
             Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT) => Code::ServiceUnavailable.with(error),
             _ => error.into(),
         }
+    }
+
+    /// Says what has happened to somebody who knows neither the API nor the parts of the network.
+    pub(crate) fn for_people(&self) -> String {
+        let sentences = match self.code {
+            _ if self.is_for_people => &self.message,
+            Code::Unauthenticated => {
+                "This sign-in or link is not valid any more. Ask the person who gave it to you for a new one."
+            }
+            Code::AccessDenied => "You are not allowed to do this here.",
+            Code::NoSuchKey => "This file does not exist any more.",
+            Code::PreconditionFailed => "Another file has this name now.",
+            Code::EntityTooLarge => "The file is larger than the space that is left for it.",
+            Code::InsufficientStorage => {
+                "There is not enough space. Delete some files, or ask the operator of the network for more."
+            }
+            Code::InvalidObjectState => {
+                "This file cannot be opened or replaced here. It is probably encrypted with a key that this site does not have."
+            }
+            Code::ServiceUnavailable | Code::SlowDown | Code::InternalError => {
+                "The storage network cannot do this at the moment. Try again in a few minutes."
+            }
+            Code::BadDigest | Code::IncompleteBody | Code::RequestTimeout => {
+                "The file did not arrive intact, so it was not stored."
+            }
+            _ => return format!("That did not work: {}.", self.message),
+        };
+        sentences.to_owned()
     }
 
     pub(crate) const fn concerns_operator(&self) -> bool {
@@ -247,7 +286,11 @@ impl From<TransferError> for Failure {
 
 impl IntoResponse for Failure {
     fn into_response(mut self) -> Response {
-        let body = Json(serde_json::json!({"error": format!("{:?}", self.code), "details": self.message}));
+        let body = Json(serde_json::json!({
+            "error": format!("{:?}", self.code),
+            "details": self.message,
+            "for_people": self.for_people(),
+        }));
         if self.code == Code::Unauthenticated {
             self.header = Some(("www-authenticate", "Bearer".to_owned()));
         }

@@ -30,6 +30,9 @@ const AUTHENTICATION_AGE: Duration = Duration::from_secs(60);
 /// Responses with public files at the same time. They may take a quarter of the connections of a port.
 const PUBLIC_READERS: usize = 128;
 
+/// Enough for archives with about 250,000 entries in all.
+const ARCHIVE_MEMORY: usize = 128 << 20;
+
 pub(crate) const USER_AGENT: &str = concat!("gateway/", env!("CARGO_PKG_VERSION"));
 
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -48,6 +51,8 @@ pub(crate) struct Gateway {
     public_readers: Arc<Semaphore>,
     /// A coordinator has refused the last lookup without credentials.
     pub(crate) needs_credentials: AtomicBool,
+    /// Bytes for the directories of the archives that are being sent.
+    pub(crate) archive_memory: Arc<Semaphore>,
     pub(crate) large_files: LargeFiles,
     pub(crate) metrics: Metrics,
     pub(crate) status_url: String,
@@ -100,6 +105,7 @@ impl Gateway {
             s3_hosts: S3Hosts::new(&args.s3_domain, &args.allow_host),
             cors_origins: args.cors_origin.clone(),
             encryption,
+            archive_memory: Arc::new(Semaphore::new(ARCHIVE_MEMORY)),
             large_files: LargeFiles::default(),
             metrics: Metrics::new()?,
             status_url: args

@@ -1,9 +1,11 @@
-//! Links and S3 access keys. Both contain their owner's token, encrypted with the gateway key, so nothing is stored.
+//! Links and S3 access keys. Both contain their owner's token, encrypted with the gateway key.
 //!
 //! | secret | encrypted bytes | encoding |
 //! | --- | --- | --- |
 //! | id of an access key | `a`, token | Base32 |
-//! | link | `l`, hash of the [`Grant`], expiry (Unix time, 8 bytes), token if there is one | Base64 for URLs |
+//! | unlisted link | `l`, hash of the [`Grant`], expiry (Unix time, 8 bytes), token if there is one | Base64 for URLs |
+//! | listed link | `s`, expiry, id of its record, space, token if there is one | Base64 for URLs |
+//! | upload through a link | `u`, id of the link's record, space, name of the upload | Base64 for URLs |
 //!
 //! The encryption is authenticated, so only a holder of the gateway key can make or change them.
 
@@ -13,7 +15,7 @@ mod tests;
 use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD, Encoding};
 use zephyrfs_client::{CipherError, EncryptionKey, Token};
 
-use crate::failure::{Code, Result};
+use crate::failure::{Code, Failure, Result};
 
 /// Longest life of a link in seconds, as in S3.
 pub(crate) const MAX_LINK_SECONDS: i64 = 7 * 86_400;
@@ -21,6 +23,8 @@ pub(crate) const MAX_LINK_SECONDS: i64 = 7 * 86_400;
 /// The first byte keeps one kind of secret from passing as the other.
 const ACCESS_KEY: &[u8] = b"a";
 const LINK: &[u8] = b"l";
+const LISTED_LINK: &[u8] = b"s";
+const UPLOAD: &[u8] = b"u";
 
 /// The length of a secret in AWS.
 const SECRET_LENGTH: usize = 40;
@@ -36,7 +40,13 @@ pub(crate) struct OpenedAccessKey {
     pub(crate) secret: String,
 }
 
-/// The one request that a link permits.
+/// The content of a link that the coordinator has a record of.
+pub(crate) struct ListedLink {
+    pub(crate) id: String,
+    pub(crate) token: Option<Token>,
+}
+
+/// The one request that an unlisted link permits.
 pub(crate) struct Grant<'g> {
     pub(crate) method: &'g str,
     pub(crate) id: &'g str,
@@ -55,6 +65,21 @@ impl Grant<'_> {
         }
         [LINK, hasher.finalize().as_bytes()].concat()
     }
+}
+
+pub(crate) fn invalid_link() -> Failure {
+    Code::AccessDenied.tell(
+        "This link is incomplete, or was made for another file or site. Check that you have copied all of it.",
+    )
+}
+
+/// Checks the expiry at the start of these bytes, and returns the rest.
+fn after_expiry(bytes: &[u8], now: i64) -> Result<&[u8]> {
+    let (expires_at, rest) = bytes.split_first_chunk().ok_or_else(invalid_link)?;
+    if now >= i64::from_be_bytes(*expires_at) {
+        return Err(Code::AccessDenied.tell("This link has expired. Ask for a new one."));
+    }
+    Ok(rest)
 }
 
 fn bytes_of(token: &Token) -> Vec<u8> {
@@ -114,19 +139,61 @@ impl Secrets {
 
     /// Checks that a link permits a request. Returns the token of the link's author, if the author had one.
     pub(crate) fn open_link(&self, link: &str, grant: &Grant<'_>, now: i64) -> Result<Option<Token>> {
-        let invalid = || {
-            Code::AccessDenied
-                .with("the link is incomplete, or was made for another file, method or gateway key")
-        };
-        let plain = self.decrypt(link, &BASE64URL_NOPAD).ok_or_else(invalid)?;
+        let plain = self.decrypt(link, &BASE64URL_NOPAD).ok_or_else(invalid_link)?;
         let after_prefix = plain
             .strip_prefix(grant.link_prefix().as_slice())
-            .ok_or_else(invalid)?;
-        let (expires_at, token) = after_prefix.split_first_chunk().ok_or_else(invalid)?;
-        if now >= i64::from_be_bytes(*expires_at) {
-            return Code::AccessDenied.fail("the link has expired; ask for a new one");
-        }
-        Ok(token_of(token))
+            .ok_or_else(invalid_link)?;
+        after_expiry(after_prefix, now).map(token_of)
+    }
+
+    /// Returns the secret part of a link that has a record with this id.
+    pub(crate) fn listed_link(
+        &self,
+        id: &str,
+        token: Option<&Token>,
+        expires_at: i64,
+    ) -> Result<String, CipherError> {
+        let token = token.map(bytes_of).unwrap_or_default();
+        let plain = [
+            LISTED_LINK,
+            &expires_at.to_be_bytes(),
+            id.as_bytes(),
+            b" ",
+            &token,
+        ]
+        .concat();
+        self.encrypt(&plain, &BASE64URL_NOPAD)
+    }
+
+    /// Returns `None` for any text that [`Self::listed_link`] has not made.
+    pub(crate) fn open_listed_link(&self, link: &str, now: i64) -> Result<Option<ListedLink>> {
+        let plain = self.decrypt(link, &BASE64URL_NOPAD).unwrap_or_default();
+        let Some(after_kind) = plain.strip_prefix(LISTED_LINK) else {
+            return Ok(None);
+        };
+        let text = str::from_utf8(after_expiry(after_kind, now)?).ok();
+        let (id, token) = text
+            .and_then(|text| text.split_once(' '))
+            .ok_or_else(invalid_link)?;
+        Ok(Some(ListedLink {
+            id: id.to_owned(),
+            token: token_of(token.as_bytes()),
+        }))
+    }
+
+    /// Hides the name of an upload from the holder of a link, who can then use no other upload.
+    pub(crate) fn seal_upload(&self, link_id: &str, name: &[u8]) -> Result<String, CipherError> {
+        self.encrypt(
+            &[UPLOAD, link_id.as_bytes(), b" ", name].concat(),
+            &BASE64URL_NOPAD,
+        )
+    }
+
+    /// Reverses [`Self::seal_upload`]. Returns `None` for the uploads of other links.
+    pub(crate) fn open_upload(&self, link_id: &str, sealed: &str) -> Option<Vec<u8>> {
+        let plain = self.decrypt(sealed, &BASE64URL_NOPAD)?;
+        let start = [UPLOAD, link_id.as_bytes(), b" "].concat();
+        plain.strip_prefix(start.as_slice()).map(<[u8]>::to_vec)
     }
 
     fn encrypt(&self, plain: &[u8], encoding: &Encoding) -> Result<String, CipherError> {

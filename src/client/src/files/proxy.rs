@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
-use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
+use zephyrfs_proto::coordinator::{FileAttributes, FileRecord, GetFileInfoResponse};
 use zephyrfs_proto::rest::UploadChecks;
 
 pub use super::budget::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
@@ -139,6 +139,15 @@ impl Caller {
         self
     }
 
+    /// Returns the same caller for a read that runs beside others.
+    #[must_use]
+    pub fn for_another_read(&self) -> Self {
+        Self {
+            files: self.files.clone(),
+            first_chunk: Arc::default(),
+        }
+    }
+
     /// Returns a client of the coordinator with the rights of this caller.
     pub fn api(&self) -> Api {
         self.files.api()
@@ -148,10 +157,10 @@ impl Caller {
     pub async fn writer(
         &self,
         id: &str,
-        is_folder: bool,
+        attributes: Option<FileAttributes>,
         budget: &Budget,
     ) -> Result<StreamWriter, TransferError> {
-        Box::pin(StreamWriter::for_proxy(&self.files, id, is_folder, budget)).await
+        Box::pin(StreamWriter::for_proxy(&self.files, id, attributes, budget)).await
     }
 
     /// Stores a small body with two requests to the coordinator, if the checks pass. Otherwise it changes nothing, and returns
@@ -160,11 +169,16 @@ impl Caller {
         &self,
         id: &str,
         content: Bytes,
+        attributes: Option<FileAttributes>,
         ending: Ending,
         checks: UploadChecks,
         budget: &Budget,
     ) -> Result<Option<Outcome>, DetailedError> {
-        Box::pin(self.files.store_small_body(id, content, ending, checks, budget)).await
+        Box::pin(
+            self.files
+                .store_small_body(id, content, attributes, ending, checks, budget),
+        )
+        .await
     }
 
     /// Looks up a file, and prepares the next [read](Self::read) of its first chunk.

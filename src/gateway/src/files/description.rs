@@ -135,7 +135,11 @@ pub(crate) fn set(headers: &mut HeaderMap, name: &str, value: &str) -> Result<()
 /// Reverses [`describe`].
 pub(super) fn headers_of(file: &FileRecord) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
-    set(&mut headers, "content-type", content_type_of(file))?;
+    set(
+        &mut headers,
+        "content-type",
+        content_type_of(&file.file_id, &file.content_type),
+    )?;
     if let Some(attributes) = &file.attributes
         && attributes.kind == "file"
     {
@@ -167,10 +171,10 @@ fn modification_time(attributes: &FileAttributes) -> String {
 }
 
 /// Returns the stored type, or else a guess from the file's extension.
-fn content_type_of(file: &FileRecord) -> &str {
-    if !file.content_type.is_empty() {
-        return &file.content_type;
+pub(crate) fn content_type_of<'t>(id: &str, stored: &'t str) -> &'t str {
+    if !stored.is_empty() {
+        return stored;
     }
-    let guess = mime_guess::from_path(&file.file_id).first_raw();
+    let guess = mime_guess::from_path(id).first_raw();
     guess.unwrap_or("application/octet-stream")
 }

@@ -130,6 +130,15 @@ impl Incoming {
         }
     }
 
+    /// Returns the content of a folder's entry, or of a session.
+    pub(crate) fn empty() -> Self {
+        let expected = Expected {
+            size: Some(0),
+            ..Expected::default()
+        };
+        Self::new(futures::stream::empty().boxed(), expected)
+    }
+
     /// If the id of the new file is a hash, requires the content to have it.
     pub(crate) fn matching_id(mut self, id: &str) -> Self {
         self.hashers.id_check = IdCheck::of(id);

@@ -5,8 +5,8 @@ mod conditions;
 mod description;
 mod digests;
 mod download;
-
 mod incoming;
+pub(crate) mod multipart;
 mod object;
 mod public;
 pub(crate) mod ranges;
@@ -32,15 +32,18 @@ use crate::failure::{Code, Failure, Result};
 use crate::gateway::Gateway;
 pub(crate) use budgets::Budgets;
 pub(crate) use conditions::Conditions;
-pub(crate) use description::{CONTENT_HEADERS, check_size, describe, set};
+pub(crate) use description::{CONTENT_HEADERS, check_size, content_type_of, describe, set};
 pub(crate) use digests::{Algorithm, Checksum, DIGESTS, Digests};
 pub(crate) use download::last_modified;
 pub(crate) use incoming::{Expected, Incoming, stream_of};
 pub(crate) use object::{LargeFiles, Object, Revision};
-pub(crate) use upload::WriteTarget;
+pub(crate) use upload::{WriteTarget, attributes_at};
 
 /// Content in transit. It is complete only if it ends without an error.
 pub(crate) type ByteStream = BoxStream<'static, Result<Bytes>>;
+
+/// Calls to the coordinator that one request makes at the same time.
+pub(crate) const CALLS: usize = 16;
 
 /// Characters to encode in a part of a URL, and in a path.
 pub(crate) const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC

@@ -28,6 +28,17 @@ pub(crate) enum Revision<'r> {
     Upload(&'r str),
 }
 
+impl<'r> Revision<'r> {
+    /// Returns the version with this name. That of the current file is empty.
+    pub(crate) const fn named(version: &'r str) -> Self {
+        if version.is_empty() {
+            Self::Current
+        } else {
+            Self::Version(version)
+        }
+    }
+}
+
 /// One version of a file that this gateway can read.
 pub(crate) struct Object {
     /// Without its chunks.

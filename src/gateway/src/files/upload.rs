@@ -4,6 +4,7 @@ use zephyrfs_client::proxy::{
     Budget, Condition, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StreamSource, StreamWriter,
 };
 use zephyrfs_client::{EncryptionKey, Outcome};
+use zephyrfs_proto::coordinator::FileAttributes;
 use zephyrfs_proto::rest::UploadChecks;
 use zephyrfs_runtime::panics::isolate;
 
@@ -16,6 +17,8 @@ pub(crate) struct WriteTarget {
     pub(crate) ending: Ending,
     /// Likely position of a part in its file.
     pub(crate) offset: u64,
+    /// The mode and the time, if the sender knows them.
+    pub(crate) attributes: Option<FileAttributes>,
 }
 
 impl WriteTarget {
@@ -25,7 +28,24 @@ impl WriteTarget {
             id,
             ending,
             offset: 0,
+            attributes: None,
         }
+    }
+}
+
+/// Returns the attributes of an entry that was last modified at a time, in Unix milliseconds. Browsers know no modes.
+pub(crate) fn attributes_at(id: &str, modified: i64) -> FileAttributes {
+    let (kind, mode) = if id.ends_with('/') {
+        ("folder", 0o755)
+    } else {
+        ("file", 0o644)
+    };
+    FileAttributes {
+        kind: kind.to_owned(),
+        mode,
+        modified_at: modified.div_euclid(1_000),
+        modified_nanos: modified.rem_euclid(1_000) as u32 * 1_000_000,
+        ..FileAttributes::default()
     }
 }
 
@@ -117,9 +137,12 @@ impl CallerFiles {
         }
         let files = self.clone();
         let id = target.id.clone();
+        let attributes = target.attributes.clone();
         let storing = async move {
             let budget = &files.gateway.budgets.content;
-            let stored = files.caller.store_small(&id, content, ending, checks, budget);
+            let stored = files
+                .caller
+                .store_small(&id, content, attributes, ending, checks, budget);
             let Some(outcome) = stored.await? else {
                 return Ok(None);
             };
@@ -135,7 +158,10 @@ impl CallerFiles {
         let declared_size = incoming.expected.size;
         let is_folder =
             target.id.ends_with('/') && target.ending.product == Product::File && declared_size == Some(0);
-        let writer = self.caller.writer(&target.id, is_folder, budget).await?;
+        let of_new_folder =
+            is_folder.then(|| attributes_at(&target.id, chrono::Utc::now().timestamp() * 1_000));
+        let attributes = target.attributes.or(of_new_folder);
+        let writer = self.caller.writer(&target.id, attributes, budget).await?;
         let key = if is_folder {
             None
         } else {

@@ -8,7 +8,6 @@ use std::net::Ipv4Addr;
 use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use futures::{StreamExt as _, stream};
 use serde::Deserialize;
 use zephyrfs_client::api::FolderQuery;
 use zephyrfs_client::proxy::Ending;
@@ -18,7 +17,7 @@ use super::call::{Call, DEFAULT_REGION, id_of};
 use super::listing::{ListEntry, MAX_PAGE};
 use super::xml::Xml;
 use crate::failure::{Code, Failure, Result, found};
-use crate::files::{Conditions, Expected, Incoming, WriteTarget, set};
+use crate::files::{Conditions, Incoming, WriteTarget, set};
 
 /// Parameters that only lists of objects have.
 const OBJECT_LIST_PARAMETERS: [&str; 6] = [
@@ -49,16 +48,6 @@ fn is_valid_name(name: &str) -> bool {
                 .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
     };
     (3..=63).contains(&name.len()) && name.split('.').all(is_label) && name.parse::<Ipv4Addr>().is_err()
-}
-
-pub(super) fn no_content() -> Incoming {
-    Incoming::new(
-        stream::empty().boxed(),
-        Expected {
-            size: Some(0),
-            ..Expected::default()
-        },
-    )
 }
 
 impl Call {
@@ -106,7 +95,7 @@ impl Call {
 
     pub(super) async fn create_entry(&self) -> Result<()> {
         let target = WriteTarget::at_start(id_of(&self.bucket, ""), Ending::default());
-        self.files.store(target, no_content()).await?;
+        self.files.store(target, Incoming::empty()).await?;
         Ok(())
     }
 

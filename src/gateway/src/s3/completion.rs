@@ -1,39 +1,23 @@
-//! Makes a file of the parts of an upload. One command creates it and ends the session, which excludes an abort.
+//! Checks the parts that an S3 client names, and makes a file of them.
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
 use std::ops::Range;
 
 use axum::body::Body;
 use axum::response::Response;
-use data_encoding::{BASE64, HEXLOWER};
-use fast_md5::Md5;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use data_encoding::BASE64;
 use serde::Deserialize;
-use zephyrfs_cipher::{EncryptionKey, key_id_of};
-use zephyrfs_client::proxy::MAX_BODY_FILE;
-use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
-use zephyrfs_runtime::panics::isolate;
+use zephyrfs_client::proxy::{Ending, MAX_BODY_FILE};
 
 use super::call::Call;
-use super::multipart::{CHECKSUM, CHECKSUM_TYPE, MAX_PARTS, MultipartUpload, algorithm_of};
-use super::objects::CALLS;
-use crate::failure::{Code, Failure, Result, found};
-use crate::files::{Algorithm, DIGESTS, Digests, Object, Revision};
-
-/// Names in the metadata of the file: runs of equal parts, such as `3x5242880,1x7`, and the session that it came from.
-pub(super) const PART_SIZES: &str = "s3.parts";
-pub(super) const SESSION: &str = "s3.upload";
-
-/// Longer lists of sizes are stored as an empty text.
-const MAX_SIZES: usize = 600;
+use super::multipart::{CHECKSUM, CHECKSUM_TYPE, algorithm_of};
+use crate::failure::{Code, Result};
+use crate::files::multipart::{MAX_PARTS, MultipartUpload, PART_SIZES, StoredPart, joined_etag};
+use crate::files::{Algorithm, Digests, Object};
 
 const MIN_PART: u64 = 5 << 20;
-
-/// Sources of one composition.
-const MAX_SOURCES: usize = 32;
 
 #[derive(Deserialize)]
 struct Completion {
@@ -73,12 +57,6 @@ impl NamedPart {
                 value.is_empty() || stored.checksum.as_ref().is_some_and(|own| own.value == *value)
             })
     }
-}
-
-struct StoredPart {
-    name: String,
-    hash: String,
-    digests: Digests,
 }
 
 impl StoredPart {
@@ -144,11 +122,7 @@ impl Call {
         if !named.is_sorted_by(|one, next| one.number < next.number) {
             return Code::InvalidPartOrder.fail("the parts must have ascending numbers");
         }
-        let mut hashes = Md5::new();
-        for part in &named {
-            hashes.update(&HEXLOWER.decode(part.etag().as_bytes()).unwrap_or_default());
-        }
-        let etag = format!("{}-{}", HEXLOWER.encode(&hashes.finalize()), named.len());
+        let etag = joined_etag(named.iter().map(NamedPart::etag));
         let digests = match self.complete(&upload, &named, etag.clone()).await {
             // An earlier attempt may have succeeded, and its response was lost.
             Err(failure)
@@ -157,10 +131,11 @@ impl Call {
                     Code::NoSuchUpload | Code::NoSuchKey | Code::InvalidPart | Code::PreconditionFailed
                 ) =>
             {
-                let file = found(self.files.open(&upload.file_id, Revision::Current).await)?;
-                match file.filter(|file| {
-                    file.record.metadata.get(SESSION) == Some(&upload.session) && file.digests.etag == etag
-                }) {
+                match upload
+                    .completed_file()
+                    .await?
+                    .filter(|file| file.digests.etag == etag)
+                {
                     Some(file) => file.digests.clone(),
                     // An abort explains all of these failures.
                     None => return upload.open(&upload.session).await.and(Err(failure)),
@@ -168,12 +143,7 @@ impl Call {
             }
             completed => completed?,
         };
-        // Thousands of parts would delay the response.
-        tokio::spawn(isolate(async move {
-            if let Err(error) = upload.discard_parts().await {
-                tracing::warn!(%error, file_id = upload.file_id, "Cannot release the parts of an upload; they will expire");
-            }
-        }));
+        upload.clean_up_later();
         self.answer(
             "CompleteMultipartUploadResult",
             self.names()
@@ -185,42 +155,17 @@ impl Call {
 
     async fn complete(&self, upload: &MultipartUpload, named: &[NamedPart], etag: String) -> Result<Digests> {
         let session = upload.resume().await?;
-        let key = self.files.gateway.encryption.first();
-        let parts = upload.select(named, key).await?;
+        let parts = upload.select(named).await?;
         let digests = self.digests_of(&session, &parts, etag)?;
-        let runs = parts
-            .chunk_by(|one, next| one.digests.size == next.digests.size)
-            .map(|run| format!("{}x{}", run.len(), run[0].digests.size));
-        let mut sizes = Vec::from_iter(runs).join(",");
-        if sizes.len() > MAX_SIZES {
-            sizes.clear();
-        }
-        let mut metadata: HashMap<_, _> = session.record.metadata.clone();
+        let mut metadata = session.record.metadata.clone();
         metadata.retain(|name, _| name != CHECKSUM && name != CHECKSUM_TYPE);
-        metadata.extend(
-            [
-                (DIGESTS, digests.encode(key)?),
-                (PART_SIZES, sizes),
-                (SESSION, upload.session.clone()),
-            ]
-            .map(|(name, value)| (name.to_owned(), value)),
-        );
-        let file = ComposeFileRequest {
-            file_id: self.id(),
-            replaces: self.check_write().await?.into_field(),
-            file_hash: match key {
-                Some(key) => upload.seal(&parts, key).await?,
-                None => String::new(),
-            },
-            sources: upload.sources(parts).await?,
-            remove_sources: true,
-            // Each part was durable when it was acknowledged, and repair looks after it. The client cannot send it again now.
-            copies: 1,
+        let ending = Ending {
+            condition: self.check_write().await?,
             content_type: session.record.content_type.clone(),
             metadata,
-            ..ComposeFileRequest::default()
+            ..Ending::default()
         };
-        self.files.compose(&file).await.map(|()| digests)
+        upload.complete(parts, &digests, ending).await.map(|()| digests)
     }
 
     /// Returns the digests of the whole file, if they match the request.
@@ -261,19 +206,12 @@ impl Call {
 }
 
 impl MultipartUpload {
-    async fn select(&self, named: &[NamedPart], key: Option<&EncryptionKey>) -> Result<Vec<StoredPart>> {
+    async fn select(&self, named: &[NamedPart]) -> Result<Vec<StoredPart>> {
         let mut stored = self.parts().await?;
         let mut parts = Vec::<StoredPart>::new();
         for named in named {
-            let name = self.name_of(named.number);
-            let part = stored.remove(&name).map(|file| StoredPart {
-                name,
-                digests: self.files.digests_of(&file),
-                hash: file.file_hash,
-            });
-            let part = part.filter(|part| {
-                named.matches(&part.digests) && key_id_of(&part.hash) == key.map(EncryptionKey::id)
-            });
+            let part = self.take_part(&mut stored, named.number);
+            let part = part.filter(|part| named.matches(&part.digests));
             parts.push(part.ok_or_else(|| {
                 Code::InvalidPart.with(format!(
                     "part {} is missing, or has another ETag or checksum",
@@ -290,41 +228,5 @@ impl MultipartUpload {
             return Code::EntityTooSmall.fail("each part except the last needs at least 5 MiB");
         }
         Ok(parts)
-    }
-
-    /// Returns the hash of an encrypted file. Opening a part checks its own seal.
-    async fn seal(&self, parts: &[StoredPart], key: &EncryptionKey) -> Result<String> {
-        let chunks_of = |at: usize| async move {
-            let part = self.open(&parts[at].name).await?;
-            if part.record.file_hash != parts[at].hash {
-                return Code::InvalidPart.fail("a part was replaced during the completion");
-            }
-            Ok::<_, Failure>(Vec::from_iter(part.layout.stored_chunks()))
-        };
-        let all_chunks = stream::iter(0..parts.len())
-            .map(chunks_of)
-            .buffered(CALLS)
-            .boxed();
-        Ok(key.seal(all_chunks.try_concat().await?))
-    }
-
-    /// Returns the sources of the file. Many parts are joined in groups first; they stay, so that a failed completion can be repeated.
-    async fn sources(&self, parts: Vec<StoredPart>) -> Result<Vec<FileSource>> {
-        let mut sources: Vec<_> = parts
-            .into_iter()
-            .map(|part| FileSource {
-                file_hash: Some(part.hash),
-                ..self.source(&part.name)
-            })
-            .collect();
-        while sources.len() >= MAX_SOURCES {
-            for group in std::mem::take(&mut sources).chunks(MAX_SOURCES) {
-                let name = format!("{}-group{:016x}", self.session, rand::random::<u64>());
-                sources.push(self.source(&name));
-                self.join(group.to_vec(), name).await?;
-            }
-        }
-        sources.insert(0, self.source(&self.session));
-        Ok(sources)
     }
 }

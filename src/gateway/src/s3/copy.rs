@@ -10,12 +10,12 @@ use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
 
 use super::address::split;
 use super::call::Call;
-use super::completion::{PART_SIZES, SESSION};
 use super::features::ENCRYPTION;
 use super::tags::Tags;
 use super::with_encryption;
 use super::xml::Xml;
 use crate::failure::{Code, Result};
+use crate::files::multipart::{ORIGIN, PART_SIZES};
 use crate::files::{
     Algorithm, Conditions, DIGESTS, Expected, Incoming, Object, WriteTarget, check_size, describe,
 };
@@ -153,7 +153,7 @@ impl Call {
 /// Returns what the author of an object has stated about it.
 fn chosen_values(object: &Object) -> Ending {
     let mut metadata: HashMap<_, _> = object.record.metadata.clone();
-    metadata.retain(|name, _| !COMPUTED.contains(&name.as_str()) && name != SESSION);
+    metadata.retain(|name, _| !COMPUTED.contains(&name.as_str()) && name != ORIGIN);
     Ending {
         content_type: object.record.content_type.clone(),
         metadata,

@@ -1,43 +1,22 @@
-//! Multipart uploads. Their state is in the coordinator, as parts of the file: an empty one with the metadata, called the
-//! session, and one for each number. So any gateway can continue, and abandoned ones expire like other uploads.
-
-use std::collections::BTreeMap;
-use std::sync::Arc;
+//! The operations of S3 for multipart uploads, except their [completion](super::completion).
 
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use zephyrfs_cipher::{EncryptionKey, key_id_of};
-use zephyrfs_client::proxy::{Ending, MAX_BODY_FILE, NameRules, Product, renewal_interval};
-use zephyrfs_proto::coordinator::{AbortUploadRequest, ComposeFileRequest, FileSource, FileSummary};
+use zephyrfs_client::proxy::{MAX_BODY_FILE, NameRules};
+use zephyrfs_proto::coordinator::FileSummary;
 
-use super::buckets::no_content;
 use super::call::{Call, id_of, key_of};
 use super::copy::COPY_SOURCE;
-use super::objects::{CALLS, headers_of};
+use super::objects::headers_of;
 use super::xml::Xml;
-use crate::failure::{Code, Failure, Result, found};
-use crate::files::{Algorithm, CallerFiles, Incoming, Object, Revision, WriteTarget, ranges, set};
-
-/// The coordinator puts the first text before the name of a part, and the gateway the second one before the id of a session.
-const PART: &str = "part-";
-const SESSION: &str = "s3-";
-
-const ID_DIGITS: usize = 32;
-pub(super) const MAX_PARTS: usize = 10_000;
+use crate::failure::{Code, Result};
+use crate::files::multipart::{MAX_PARTS, MultipartUpload, session_id, visit_uploads};
+use crate::files::{Algorithm, Incoming, Object, ranges, set};
 
 /// Names in the metadata of a session.
 pub(super) const CHECKSUM: &str = "s3.checksum";
 pub(super) const CHECKSUM_TYPE: &str = "s3.checksum-type";
-
-pub(super) fn no_upload() -> Failure {
-    Code::NoSuchUpload.with("the upload is unknown; it may have been completed or aborted, or have expired")
-}
-
-fn is_session_id(text: &str) -> bool {
-    text.len() == ID_DIGITS && text.bytes().all(|digit| digit.is_ascii_hexdigit())
-}
 
 pub(super) fn algorithm_of(session: &Object) -> Result<Option<Algorithm>> {
     session
@@ -48,24 +27,6 @@ pub(super) fn algorithm_of(session: &Object) -> Result<Option<Algorithm>> {
         .transpose()
 }
 
-/// Passes the uploads below a prefix to `visit`, by file, until it returns false.
-async fn visit_uploads(
-    files: &CallerFiles,
-    prefix: &str,
-    mut visit: impl FnMut(&str, FileSummary) -> bool,
-) -> Result<()> {
-    let mut pages = files.api().uploads(prefix);
-    while let Some(page) = files.look_up(pages.next_page()).await? {
-        for upload in page.items {
-            let name = upload.upload_id.strip_prefix(PART).unwrap_or_default();
-            if !visit(name, upload.file.unwrap_or_default()) {
-                return Ok(());
-            }
-        }
-    }
-    Ok(())
-}
-
 /// A key with the id of its session, or a common prefix without one.
 #[derive(PartialEq)]
 struct ListedUpload {
@@ -73,125 +34,10 @@ struct ListedUpload {
     id: Option<String>,
 }
 
-/// The parts of one multipart upload, by their names.
-pub(super) struct MultipartUpload {
-    pub(super) files: CallerFiles,
-    pub(super) file_id: String,
-    pub(super) session: String,
-}
-
-impl MultipartUpload {
-    pub(super) fn name_of(&self, number: usize) -> String {
-        format!("{}-{number:05}", self.session)
-    }
-
-    pub(super) fn source(&self, name: &str) -> FileSource {
-        FileSource {
-            file_id: self.file_id.clone(),
-            upload_id: format!("{PART}{name}"),
-            ..FileSource::default()
-        }
-    }
-
-    pub(super) async fn open(&self, name: &str) -> Result<Arc<Object>> {
-        let upload_id = format!("{PART}{name}");
-        let opened = self.files.open(&self.file_id, Revision::Upload(&upload_id)).await;
-        found(opened)?.ok_or_else(no_upload)
-    }
-
-    /// Opens the session for writing. A file whose parts have different keys could not be read.
-    pub(super) async fn resume(&self) -> Result<Arc<Object>> {
-        let session = self.open(&self.session).await?;
-        let has_same_key = key_id_of(&session.record.file_hash)
-            == self.files.gateway.encryption.first().map(EncryptionKey::id);
-        if has_same_key {
-            Ok(session)
-        } else {
-            Code::InvalidRequest
-                .fail("the upload began on a gateway with another --encryption-key; begin it again")
-        }
-    }
-
-    /// Returns all parts except the session.
-    pub(super) async fn parts(&self) -> Result<BTreeMap<String, FileSummary>> {
-        let mut parts = BTreeMap::new();
-        let keep = |name: &str, file: FileSummary| {
-            let is_own = file.file_id == self.file_id;
-            if is_own && name.starts_with(&self.session) && name != self.session {
-                parts.insert(
-                    name.to_owned(),
-                    FileSummary {
-                        file_id: String::new(),
-                        file_name: String::new(),
-                        ..file
-                    },
-                );
-            }
-            is_own && parts.len() < 2 * MAX_PARTS
-        };
-        visit_uploads(&self.files, &self.file_id, keep).await?;
-        Ok(parts)
-    }
-
-    pub(super) async fn join(&self, sources: Vec<FileSource>, part: String) -> Result<()> {
-        self.files
-            .compose(&ComposeFileRequest {
-                file_id: self.file_id.clone(),
-                sources,
-                part,
-                ..ComposeFileRequest::default()
-            })
-            .await
-    }
-
-    async fn discard(&self, name: &str) -> Result<Option<()>> {
-        let part = AbortUploadRequest {
-            file_id: self.file_id.clone(),
-            upload_id: format!("{PART}{name}"),
-        };
-        let aborted = self.files.api().abort_upload_once(&part).await;
-        found(aborted.map(drop).map_err(Failure::from))
-    }
-
-    /// Releases the parts that a session has left. Only references end, so a finished file keeps its chunks.
-    pub(super) async fn discard_parts(&self) -> Result<()> {
-        let discard = |name: String| async move { self.discard(&name).await.map(drop) };
-        stream::iter(self.parts().await?.into_keys())
-            .map(Ok)
-            .boxed()
-            .try_for_each_concurrent(CALLS, discard)
-            .await
-    }
-
-    /// Keeps an upload in use from expiring. The session comes last, so that an interrupted renewal is repeated.
-    async fn renew(&self, session: &Object) -> Result<()> {
-        let limits = self.files.look_up(self.files.api().upload_limits(None)).await?;
-        let age = chrono::Utc::now().timestamp() - session.record.created_at;
-        if age <= renewal_interval(&limits).as_secs().cast_signed() {
-            return Ok(());
-        }
-        let renew =
-            |name: String| async move { found(self.join(vec![self.source(&name)], name).await).map(drop) };
-        stream::iter(self.parts().await?.into_keys())
-            .map(Ok)
-            .boxed()
-            .try_for_each_concurrent(CALLS, renew)
-            .await?;
-        renew(self.session.clone()).await
-    }
-}
-
 impl Call {
     pub(super) fn upload(&self) -> Result<MultipartUpload> {
-        let id = self
-            .parameter("uploadId")
-            .filter(|id| is_session_id(id))
-            .ok_or_else(no_upload)?;
-        Ok(MultipartUpload {
-            files: self.files.clone(),
-            file_id: self.id(),
-            session: format!("{SESSION}{id}"),
-        })
+        let id = self.parameter("uploadId").unwrap_or_default();
+        MultipartUpload::named(self.files.clone(), self.id(), id)
     }
 
     pub(super) fn names(&self) -> Xml {
@@ -199,16 +45,7 @@ impl Call {
     }
 
     pub(super) async fn create_upload(&self) -> Result<Response> {
-        // Ids sort by time, as S3 lists them.
-        let id = format!(
-            "{:012x}{:020x}",
-            chrono::Utc::now().timestamp_millis(),
-            rand::random::<u128>() >> 48
-        );
-        let mut ending = Ending {
-            product: Product::Part(format!("{SESSION}{id}")),
-            ..self.describe()?
-        };
+        let mut ending = self.describe()?;
         let mut headers = HeaderMap::new();
         if let Some(algorithm) = self
             .header("x-amz-checksum-algorithm")
@@ -237,9 +74,9 @@ impl Call {
         self.require_bucket(&self.bucket).await?;
         self.check_canned_acl(self.files.gateway.encrypts()).await?;
         self.files.check_target(&self.id(), NameRules::S3).await?;
-        let target = WriteTarget::at_start(self.id(), ending);
-        self.files.store(target, no_content()).await?;
-        let xml = self.names().text("UploadId", id);
+        let upload = MultipartUpload::new(self.files.clone(), self.id());
+        upload.begin(ending, None).await?;
+        let xml = self.names().text("UploadId", upload.id());
         let response = self.answer("InitiateMultipartUploadResult", xml).await?;
         Ok((headers, response).into_response())
     }
@@ -266,24 +103,8 @@ impl Call {
                 "{number} parts of this size exceed the limit of {MAX_BODY_FILE} bytes"
             ));
         }
-        upload.renew(&session).await?;
-        let ending = Ending {
-            product: Product::Part(upload.name_of(number)),
-            ..Ending::default()
-        };
-        let target = WriteTarget {
-            id: self.id(),
-            ending,
-            offset: size * (number as u64 - 1),
-        };
-        let digests = self.files.store(target, content).await?.digests;
-        // The upload may have ended meanwhile.
-        if let Err(failure) = upload.open(&upload.session).await {
-            if failure.code == Code::NoSuchUpload {
-                upload.discard(&upload.name_of(number)).await?;
-            }
-            return Err(failure);
-        }
+        let offset = size * (number as u64 - 1);
+        let digests = upload.store_part(&session, number, offset, content).await?;
         if is_copy {
             return self
                 .answer(
@@ -308,12 +129,8 @@ impl Call {
     }
 
     pub(super) async fn abort_upload(&self) -> Result<Response> {
-        let upload = self.upload()?;
-        let aborted = upload.discard(&upload.session).await?;
-        upload.discard_parts().await?;
-        aborted
-            .map(|()| StatusCode::NO_CONTENT.into_response())
-            .ok_or_else(no_upload)
+        self.upload()?.abort().await?;
+        Ok(StatusCode::NO_CONTENT.into_response())
     }
 
     pub(super) async fn list_parts(&self) -> Result<Response> {
@@ -360,7 +177,7 @@ impl Call {
         let after = id_of(&self.bucket, key_marker);
         let mut entries = Vec::new();
         let keep = |name: &str, file: FileSummary| {
-            let Some(id) = name.strip_prefix(SESSION).filter(|id| is_session_id(id)) else {
+            let Some(id) = session_id(name) else {
                 return true;
             };
             let key = key_of(&file.file_id);

@@ -21,11 +21,9 @@ use super::with_encryption;
 use super::xml::Xml;
 use crate::failure::{Code, Result, found};
 use crate::files::{
-    CONTENT_HEADERS, Conditions, Digests, Incoming, Object, Revision, WriteTarget, check_size, describe, set,
+    CALLS, CONTENT_HEADERS, Conditions, Digests, Incoming, Object, Revision, WriteTarget, check_size,
+    describe, set,
 };
-
-/// Calls to the coordinator that one request makes at the same time.
-pub(super) const CALLS: usize = 16;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]

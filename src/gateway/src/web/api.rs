@@ -9,24 +9,22 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use axum::routing::{get, post};
-use percent_encoding::utf8_percent_encode;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zephyrfs_client::api::{FileList, WhyKind};
-use zephyrfs_client::proxy::{MoveRules, NameRules, Placement, PolicyComparison};
-use zephyrfs_proto::coordinator::RestoreFileRequest;
+use zephyrfs_client::proxy::{Condition, MoveRules, NameRules, Placement, PolicyComparison};
+use zephyrfs_client::{ApiError, Cause};
+use zephyrfs_proto::coordinator::{ComposeFileRequest, FilePolicy, FileSource, RestoreFileRequest};
+use zephyrfs_proto::rest::CallerRecord;
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
 use super::routes::RouteTable;
-use super::token_of;
+use super::visitor::{own_files, token_of};
 use crate::failure::{Code, Failure, Result};
-use crate::files::{
-    COMPONENT, CallerFiles, Expected, Incoming, PATH, Revision, check_spelling, query_of, stream_of, text,
-};
+use crate::files::{CallerFiles, Expected, Incoming, check_spelling, query_of, stream_of, text};
 use crate::gateway::Gateway;
-use crate::secrets::{Grant, MAX_LINK_SECONDS};
 
 const MAX_BODY: usize = 32 << 10;
 
@@ -72,13 +70,11 @@ pub(super) fn routes() -> RouteTable {
     let explanation = Route::new(Method::GET, "/api/why").with(Place::Query, &["id"]);
     let comparison = Route::new(Method::GET, "/api/policy-changes").with(Place::Query, &["id", "to"]);
     let mut routes = RouteTable::default()
-        .add(call("/api/move", &["id", "to"]), post(rename))
+        .add(call("/api/move", &["id", "to", "replace"]), post(rename))
+        .add(call("/api/copy", &["id", "version", "to", "replace"]), post(copy))
         .add(call("/api/restore", &["id", "version"]), post(restore))
-        // Any parameter of these two may be meant to limit the access that they grant.
-        .add(
-            call("/api/links", &["id", "method", "expires_in", "version"]).with_strict_query(),
-            post(link),
-        )
+        .add(Route::new(Method::GET, "/api/account"), get(account))
+        // Any parameter may be meant to limit the access that it grants.
         .add(call("/api/access-key", &[]).with_strict_query(), post(access_key))
         .add(explanation, get(why))
         .add(comparison, get(policy_changes));
@@ -90,7 +86,7 @@ pub(super) fn routes() -> RouteTable {
 }
 
 async fn read(list: &List, State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
-    let files = gateway.files(token_of(&request)?, &request)?;
+    let files = own_files(&gateway, &request)?;
     let query = query_of(&request.uri);
     let parameters = list
         .parameters
@@ -105,7 +101,7 @@ async fn read(list: &List, State(gateway): State<Arc<Gateway>>, request: Parts) 
 }
 
 async fn why(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
-    let files = gateway.files(token_of(&request)?, &request)?;
+    let files = own_files(&gateway, &request)?;
     let query = query_of(&request.uri);
     let Some(id) = query.get("id") else {
         return Code::NoSuchKey.fail("name the file, as in why?id=ID");
@@ -119,7 +115,7 @@ async fn why(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Resp
 
 /// Says what a file or a whole folder would lose under another name. A folder moves entry by entry, so no single move can.
 async fn policy_changes(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Json<Value>> {
-    let files = gateway.files(token_of(&request)?, &request)?;
+    let files = own_files(&gateway, &request)?;
     let query = query_of(&request.uri);
     let (Some(id), Some(to)) = (query.get("id"), query.get("to")) else {
         return Code::InvalidArgument.fail("name both ids, as in policy-changes?id=OLD&to=NEW");
@@ -140,76 +136,81 @@ async fn policy_changes(State(gateway): State<Arc<Gateway>>, request: Parts) -> 
     Ok(Json(json!({"changes": changes})))
 }
 
-async fn receive<T: DeserializeOwned>(
+/// Tells the file manager who its user is, and what to offer.
+async fn account(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
+    let files = own_files(&gateway, &request)?;
+    // An older coordinator does not say what its caller may do, so the page offers everything.
+    let unlimited = CallerRecord {
+        readable: vec![String::new()],
+        writable: vec![String::new()],
+        ..CallerRecord::default()
+    };
+    let known = files.look_up(unless_older(files.api().caller())).await?;
+    let keep_deleted = known.as_ref().map(|caller| caller.keep_deleted_seconds);
+    let caller = known.unwrap_or(unlimited);
+    let policies = files.look_up(files.api().policies()).await?.items;
+    let describe = |policy: FilePolicy| {
+        json!({
+            "prefix": policy.prefix.trim_start_matches('/'),
+            "quota": policy.quota,
+            "used": policy.used_bytes,
+            "keep_deleted": duration::parse(&policy.keep_deleted).map(|span| span.as_secs()),
+        })
+    };
+    let account = json!({
+        "name": caller.name,
+        "readable": caller.readable,
+        "writable": caller.writable,
+        "keep_deleted": keep_deleted,
+        "policies": Vec::from_iter(policies.into_iter().map(describe)),
+        "has_access_keys": gateway.has_key_file,
+        // The clock of a browser may be wrong.
+        "now": chrono::Utc::now().timestamp(),
+    });
+    answer(&files, &account).await
+}
+
+/// Returns `None` if the coordinator is too old for a call.
+pub(super) async fn unless_older<T>(
+    call: impl IntoFuture<Output = Result<T, ApiError>>,
+) -> Result<Option<T>, ApiError> {
+    match call.await {
+        Err(error) if error.cause() == Some(Cause::UnknownRoute) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// Answers with JSON that may be long.
+pub(super) async fn answer(files: &CallerFiles, value: &(impl Serialize + Sync)) -> Result<Response> {
+    let text = serde_json::to_string(value).map_err(Failure::internal)?;
+    files.document("application/json", text).await
+}
+
+/// Reads the JSON of a request that has a token of its own.
+pub(super) async fn receive<T: DeserializeOwned>(
     gateway: &Arc<Gateway>,
     request: &Parts,
     body: Body,
 ) -> Result<(CallerFiles, T)> {
+    let files = own_files(gateway, request)?;
+    let document = receive_with(&files, request, body).await?;
+    Ok((files, document))
+}
+
+pub(super) async fn receive_with<T: DeserializeOwned>(
+    files: &CallerFiles,
+    request: &Parts,
+    body: Body,
+) -> Result<T> {
     // Other sites can send forms without permission, but not this type.
     if !text(&request.headers, "content-type").is_some_and(|kind| kind.starts_with("application/json")) {
         return Code::InvalidArgument.fail("expected the header `Content-Type: application/json`");
     }
-    let files = gateway.files(token_of(request)?, request)?;
     // Strangers must not hold a connection with a slow body.
     files.look_up(files.api().upload_limits(None)).await?;
     let parse = |text: &str| serde_json::from_str(text).or_else(|error| Code::InvalidArgument.fail(error));
     let incoming = Incoming::new(stream_of(body), Expected::default());
-    let document = incoming.parse(MAX_BODY, &gateway.budgets, parse).await?;
-    Ok((files, document))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Link {
-    id: String,
-    method: Option<String>,
-    expires_in: Option<String>,
-    #[serde(default)]
-    version: String,
-}
-
-async fn link(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<Json<Value>> {
-    let (files, link) = receive(&gateway, &request, body).await?;
-    let Link {
-        id,
-        method,
-        expires_in,
-        version,
-    } = link;
-    let seconds = duration::parse(expires_in.as_deref().unwrap_or("1h"))
-        .map(|span| span.as_secs().cast_signed())
-        .filter(|seconds| (1..=MAX_LINK_SECONDS).contains(seconds))
-        .ok_or_else(|| Code::InvalidArgument.with("expires_in must be a duration from 1s to 7d"))?;
-    let expires_at = chrono::Utc::now().timestamp() + seconds;
-    let grant = Grant {
-        method: method.as_deref().unwrap_or("GET"),
-        id: &id,
-        version: &version,
-    };
-    // The author should learn of a mistake, rather than the recipient.
-    match (grant.method, grant.version) {
-        ("GET", "") => drop(files.open(&id, Revision::Current).await?),
-        ("GET", version) => drop(files.open(&id, Revision::Version(version)).await?),
-        ("PUT" | "DELETE", "") => drop(files.summary(&id).await?),
-        _ => return Code::InvalidArgument.fail("method must be GET, or without a version PUT or DELETE"),
-    }
-    let link = gateway
-        .secrets
-        .link(&grant, token_of(&request)?.as_ref(), expires_at)
-        .map_err(Failure::internal)?;
-    // Browsers resolve dots between slashes.
-    let has_dots = id.split('/').any(|name| matches!(name, "." | ".."));
-    let encoded = utf8_percent_encode(&id, if has_dots { COMPONENT } else { PATH });
-    let version = if version.is_empty() {
-        version
-    } else {
-        format!("&version={}", utf8_percent_encode(&version, COMPONENT))
-    };
-    Ok(Json(json!({
-        "path": format!("/files/{encoded}?link={link}{version}"),
-        "expires_at": expires_at,
-        "ends_with_process": !gateway.has_key_file,
-    })))
+    incoming.parse(MAX_BODY, &files.gateway.budgets, parse).await
 }
 
 #[derive(Deserialize)]
@@ -217,10 +218,12 @@ async fn link(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -
 struct Move {
     id: String,
     to: String,
+    #[serde(default)]
+    replace: bool,
 }
 
 async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<StatusCode> {
-    let (files, Move { id, to }) = receive(&gateway, &request, body).await?;
+    let (files, Move { id, to, replace }) = receive(&gateway, &request, body).await?;
     if id.ends_with('/') != to.ends_with('/') {
         return Code::InvalidArgument.fail("only the id of a folder ends with a slash");
     }
@@ -232,7 +235,7 @@ async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         return Err(clash.into());
     }
     let is_folder = to.ends_with('/');
-    // A file is never replaced, so its size does not matter.
+    // The size of a file that is replaced does not matter.
     let replaced = if is_folder {
         files.summary(&to).await?
     } else {
@@ -243,12 +246,55 @@ async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         source: &id,
         target: &to,
         moves: true,
-        may_replace: MoveRules::BROWSER.may_replace(is_folder, replaced_size),
+        may_replace: replace && !is_folder || MoveRules::BROWSER.may_replace(is_folder, replaced_size),
     };
     match placement.carry_out(&files.api()).await? {
         Some(_) => Ok(StatusCode::NO_CONTENT),
         None => Code::PreconditionFailed.fail(format!("{to} exists; choose another name")),
     }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Duplicate {
+    id: String,
+    #[serde(default)]
+    version: String,
+    to: String,
+    #[serde(default)]
+    replace: bool,
+}
+
+/// Copies a file or one of its versions. Unlike a restore, this also works for a version that was restored before.
+async fn copy(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<StatusCode> {
+    let (files, copy): (_, Duplicate) = receive(&gateway, &request, body).await?;
+    if copy.id.ends_with('/') != copy.to.ends_with('/') {
+        return Code::InvalidArgument.fail("only the id of a folder ends with a slash");
+    }
+    // The old id may have a spelling that only other interfaces permit.
+    if copy.to != copy.id {
+        check_spelling(&copy.to, NameRules::BROWSER)?;
+    }
+    if let Some(clash) = files.find_clash(&copy.to, NameRules::BROWSER).await? {
+        return Err(clash.into());
+    }
+    let condition = if copy.replace {
+        Condition::Any
+    } else {
+        Condition::Absent
+    };
+    let composition = ComposeFileRequest {
+        file_id: copy.to,
+        sources: vec![FileSource {
+            file_id: copy.id,
+            version: copy.version,
+            ..FileSource::default()
+        }],
+        replaces: condition.into_field(),
+        ..ComposeFileRequest::default()
+    };
+    files.compose(&composition).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 #[derive(Deserialize)]

@@ -1,10 +1,16 @@
 //! Files over plain HTTP, and the file manager.
 
 mod api;
+mod archive;
+mod entries;
+mod links;
 mod page;
 mod routes;
 #[cfg(test)]
 mod tests;
+mod uploads;
+mod viewing;
+mod visitor;
 
 use std::sync::Arc;
 
@@ -13,24 +19,25 @@ use axum::body::{Body, HttpBody as _};
 use axum::extract::{Path, Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use axum::middleware::map_request_with_state;
+use axum::middleware::{from_fn, map_request_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{delete, get, post, put};
 use percent_encoding::utf8_percent_encode;
 use zephyrfs_client::proxy::NameRules;
-use zephyrfs_client::{Moment, Outcome, Token};
+use zephyrfs_client::{Moment, Outcome};
 use zephyrfs_proto::rest::UploadChecks;
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
 use crate::failure::{Code, Result, found};
 use crate::files::{
-    COMPONENT, CallerFiles, Conditions, Expected, Incoming, Revision, WriteTarget, check_spelling, describe,
-    query_of, set, stream_of, text,
+    COMPONENT, Conditions, Expected, Incoming, Revision, WriteTarget, attributes_at, check_spelling,
+    describe, query_of, set, stream_of,
 };
 use crate::gateway::Gateway;
 use crate::secrets::Grant;
 use routes::RouteTable;
+use visitor::Visitor;
 
 const FILE_PATH: &str = "/files/{*id}";
 
@@ -47,21 +54,33 @@ pub(crate) fn router(gateway: Arc<Gateway>) -> Router<Arc<Gateway>> {
         .merge(page::router())
         .fallback(unknown)
         .layer(map_request_with_state(gateway, check_host))
+        .layer(from_fn(viewing::explain_failures))
 }
 
 /// Returns all routes that read or change files.
 fn routes() -> RouteTable {
-    let read = Route::new(Method::GET, FILE_PATH).with(Place::Query, &["link", "version", "at", "download"]);
+    let read = Route::new(Method::GET, FILE_PATH)
+        .with(Place::Query, &["link", "content", "version", "at", "download"]);
     let write = |method| {
         Route::new(method, FILE_PATH).with(Place::Query, &["link"]).with(
             Place::Header,
             &["If-Match", "If-None-Match", "If-Unmodified-Since"],
         )
     };
-    api::routes()
-        .add(read, get(read_file))
-        .add(write(Method::PUT), put(store_file))
-        .add(write(Method::DELETE), delete(delete_file))
+    [
+        archive::add_routes,
+        entries::add_routes,
+        links::add_routes,
+        uploads::add_routes,
+    ]
+    .iter()
+    .fold(api::routes(), |routes, add| add(routes))
+    .add(read, get(read_file))
+    .add(
+        write(Method::PUT).with(Place::Query, &["modified"]),
+        put(store_file),
+    )
+    .add(write(Method::DELETE), delete(delete_file))
 }
 
 async fn check_host(State(gateway): State<Arc<Gateway>>, request: Request) -> Result<Request> {
@@ -70,27 +89,12 @@ async fn check_host(State(gateway): State<Arc<Gateway>>, request: Request) -> Re
     Ok(Request::from_parts(head, body))
 }
 
-/// There are no cookies, so other sites cannot make a browser send credentials.
-fn token_of(request: &Parts) -> Result<Option<Token>> {
-    let parse = |value: &str| {
-        let token = value
-            .split_once(' ')
-            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"))
-            .and_then(|(_, token)| token.parse().ok());
-        token.ok_or_else(|| Code::Unauthenticated.with("expected the header `Authorization: Bearer TOKEN`"))
-    };
-    text(&request.headers, "authorization").map(parse).transpose()
-}
-
-/// Returns the files with the rights of the request's link, or else of its token.
-fn files_for(gateway: &Arc<Gateway>, request: &Parts, grant: &Grant<'_>) -> Result<CallerFiles> {
-    let token = match query_of(&request.uri).get("link") {
-        Some(link) => gateway
-            .secrets
-            .open_link(link, grant, chrono::Utc::now().timestamp())?,
-        None => token_of(request)?,
-    };
-    gateway.files(token, request)
+/// Returns the value of `Content-Disposition` that makes a browser save a response.
+fn attachment(name: &str) -> String {
+    format!(
+        "attachment; filename*=UTF-8''{}",
+        utf8_percent_encode(name, COMPONENT)
+    )
 }
 
 /// Parses `at` as the lists of the coordinator do.
@@ -112,31 +116,32 @@ async fn read_file(
 ) -> Result<Response> {
     let query = query_of(&request.uri);
     let version = query.get("version").map_or("", String::as_str);
-    let link = query.get("link");
     let grant = Grant {
         method: "GET",
         id: &id,
         version,
     };
-    let files = files_for(&gateway, &request, &grant)?;
+    let visitor = Visitor::admit(&gateway, &request, &grant).await?;
+    let files = visitor.files.clone();
+    let has_link = visitor.has_link();
     let moment = query.get("at").map(|text| moment_of(text)).transpose()?;
     let revision = match (&moment, version) {
-        (None, "") => Revision::Current,
-        (None, version) => Revision::Version(version),
+        (None, version) => Revision::named(version),
         // A link acts with its author's token, which could read the whole history.
-        (Some(_), _) if link.is_some() => {
+        (Some(_), _) if has_link => {
             return Code::AccessDenied.fail("at: a link gives no access to other versions of its file");
         }
         (Some(moment), "") => Revision::At(moment),
         (Some(_), _) => return Code::InvalidArgument.fail("give either `at` or `version`"),
     };
     let (files, object) = match revision {
-        Revision::Current if link.is_none() && !request.headers.contains_key("authorization") => {
+        Revision::Current if !has_link && !request.headers.contains_key("authorization") => {
             files.open_without_credentials(&id, &request).await?
         }
-        Revision::Current if link.is_none() => files.open_own_or_public(&id, &request).await?,
+        Revision::Current if !has_link => files.open_own_or_public(&id, &request).await?,
         _ => {
             let object = files.open(&id, revision).await?;
+            visitor.confirm_file(&object).await?;
             (files, object)
         }
     };
@@ -147,12 +152,8 @@ async fn read_file(
     let mut response = files.respond(&object, &request, None).await?;
     let headers = response.headers_mut();
     if query.contains_key("download") {
-        let name = utf8_percent_encode(id.rsplit('/').next().unwrap_or(&id), COMPONENT);
-        set(
-            headers,
-            "content-disposition",
-            &format!("attachment; filename*=UTF-8''{name}"),
-        )?;
+        let name = id.rsplit('/').next().unwrap_or(&id);
+        set(headers, "content-disposition", &attachment(name))?;
     }
     if !headers.contains_key("cache-control") {
         let rule = if files.is_public() {
@@ -163,8 +164,11 @@ async fn read_file(
         set(headers, "cache-control", rule)?;
     }
     // Without authentication, other sites could load any file as a script or an image.
-    if link.is_none() && !files.is_public() {
+    if !has_link && !files.is_public() {
         set(headers, "cross-origin-resource-policy", "same-origin")?;
+    }
+    if viewing::is_navigation(&request.headers) {
+        return viewing::prepare(response).await;
     }
     Ok(response)
 }
@@ -179,7 +183,7 @@ async fn delete_file(
         id: &id,
         version: "",
     };
-    let files = files_for(&gateway, &request, &grant)?;
+    let files = Visitor::admit(&gateway, &request, &grant).await?.files;
     files.delete(&id, &Conditions::of(&request.headers, "")).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -195,7 +199,7 @@ async fn store_file(
         id: &id,
         version: "",
     };
-    let files = files_for(&gateway, &request, &grant)?;
+    let files = Visitor::admit(&gateway, &request, &grant).await?.files;
     let mut ending = describe(&request.headers)?;
     let expected = Expected {
         size: body.size_hint().exact(),
@@ -210,7 +214,17 @@ async fn store_file(
     // Unlike S3 clients, a browser or `curl -T` does not mean to remove what it leaves out.
     ending.merges_metadata = true;
     let mut content = Incoming::new(stream_of(body), expected).matching_id(&id);
-    let mut target = WriteTarget::at_start(id, ending);
+    let modified = query_of(&request.uri)
+        .get("modified")
+        .map(|text| text.parse())
+        .transpose();
+    let Ok(modified) = modified else {
+        return Code::InvalidArgument.fail("modified: must be a time in Unix milliseconds");
+    };
+    let mut target = WriteTarget {
+        attributes: modified.map(|modified| attributes_at(&id, modified)),
+        ..WriteTarget::at_start(id, ending)
+    };
     let checks = UploadChecks {
         has_free_name: true,
         ..UploadChecks::default()

@@ -1,4 +1,4 @@
-//! The files of the file manager, which are part of the program.
+//! The files of the file manager and of the page of a link, which are part of the program.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::gateway::Gateway;
 const HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",
-        "default-src 'self'; object-src 'none'; frame-src 'none'; worker-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
+        "default-src 'self'; object-src 'none'; worker-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
     ),
     ("x-content-type-options", "nosniff"),
     ("referrer-policy", "no-referrer"),
@@ -27,14 +27,18 @@ macro_rules! files {
 }
 
 pub(super) fn router() -> Router<Arc<Gateway>> {
-    let own = files!("static/": "actions.js", "api.js", "details.js", "files.css", "main.js", "parts.js", "uploads.js");
-    let of_status_page = files!("../../../api/src/rest/page/static/": "icon.svg", "style.css");
+    let own = files!("static/":
+        "account.js", "actions.js", "api.js", "batches.js", "changes.js", "clashes.js", "downloads.js",
+        "dragging.js", "files.css", "health.js", "history.js", "link.js", "listing.js", "main.js",
+        "names.js", "parts.js", "place.js", "previews.js", "sharing.js", "transfer.js", "uploads.js",
+        "viewer.js"
+    );
+    let of_status_page = files!("../../../api/src/rest/page/static/": "format.js", "icon.svg", "style.css");
     let mut router = Router::new().route("/status", get(status));
-    for (path, content) in own
-        .into_iter()
-        .chain(of_status_page)
-        .chain([("/", include_str!("static/index.html"))])
-    {
+    for (path, content) in own.into_iter().chain(of_status_page).chain([
+        ("/", include_str!("static/index.html")),
+        ("/link", include_str!("static/link.html")),
+    ]) {
         let kind = mime_guess::from_path(path).first_raw().unwrap_or("text/html");
         router = router.route(
             path,

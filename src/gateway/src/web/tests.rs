@@ -4,7 +4,8 @@ use axum::body::{Body, to_bytes};
 use axum::http::{Method, Request};
 use tower::ServiceExt as _;
 
-use super::{router, routes, token_of};
+use super::visitor::token_of;
+use super::{router, routes};
 use crate::failure::Code;
 use crate::testing::{OfflineGateway, headers, outcome};
 

@@ -4,6 +4,7 @@
 //! is begun, and the caller takes the usual steps. So only those apply the rules, and word the refusals.
 
 use bytes::Bytes;
+use zephyrfs_proto::coordinator::FileAttributes;
 use zephyrfs_proto::rest::{BeginCheckedUploadRequest, UploadChecks};
 use zephyrfs_runtime::panics::blocking;
 use zephyrfs_tls::ChunkOperation;
@@ -44,7 +45,7 @@ impl Files {
             checks.spares_encrypted = writer.options.keep_encrypted;
             checks.known_keys = writer.compares_keys.then(|| self.keys.ids());
         }
-        let Some((file, plan)) = begin(&mut writer, file.clone(), None, checks).await? else {
+        let Some((file, plan)) = begin(&mut writer, file.clone(), None, None, checks).await? else {
             return Ok(None);
         };
         writer.transfer.start(file.size);
@@ -58,6 +59,7 @@ impl Files {
         &self,
         id: &str,
         content: Bytes,
+        attributes: Option<FileAttributes>,
         ending: Ending,
         checks: UploadChecks,
         budget: &Budget,
@@ -72,7 +74,7 @@ impl Files {
         };
         // Equal bodies may differ in their endings, so each has an upload of its own.
         let nonce = writer.random_name();
-        let Some((file, plan)) = begin(&mut writer, file, Some(&nonce), checks).await? else {
+        let Some((file, plan)) = begin(&mut writer, file, attributes, Some(&nonce), checks).await? else {
             return Ok(None);
         };
         // Encryption makes a copy.
@@ -99,22 +101,24 @@ const fn is_usual(options: &StoreOptions) -> bool {
     options.chunk_size.is_none() && !options.content_defined_chunks && !options.dry_run
 }
 
-/// Hashes a file and begins its upload. This gives the writer its limits and the tickets.
+/// Hashes a file and begins its upload. This gives the writer its limits and the tickets. A body has no attributes of its own.
 async fn begin(
     writer: &mut Writer,
     file: LocalFile,
+    attributes: Option<FileAttributes>,
     nonce: Option<&str>,
     checks: UploadChecks,
 ) -> Result<Option<(HashedFile, Plan)>, ApiError> {
     let key = writer.key().cloned();
     let read = move || HashedFile::read(file, ChunkFormat::fixed(USUAL_CHUNK, key.as_ref()));
     // The usual steps report a file that cannot be read, after the refusals that come first.
-    let Ok(Ok(file)) = blocking(read).await else {
+    let Ok(Ok(mut file)) = blocking(read).await else {
         return Ok(None);
     };
     if file.size > MAX_SMALL_FILE {
         return Ok(None);
     }
+    file.attributes = attributes.or(file.attributes);
     let mut avoid_nodes = writer.suspected_nodes();
     avoid_nodes.truncate(MAX_AVOIDED);
     let request = BeginCheckedUploadRequest {

@@ -6,7 +6,6 @@
 use std::collections::HashMap;
 use std::io::Read as _;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use tokio::sync::mpsc;
 use zephyrfs_cipher::FRAME;
@@ -110,7 +109,7 @@ pub struct StreamWriter {
     pub(super) writer: Writer,
     pub(super) id: String,
     pub(super) budget: Budget,
-    /// Those of a folder, whose entry is an empty stream.
+    /// The kind, the mode and the time, if they are known. The entry of a folder is an empty stream.
     pub(super) attributes: Option<FileAttributes>,
 }
 
@@ -129,21 +128,16 @@ impl StreamWriter {
     pub(in crate::files) async fn for_proxy(
         files: &Files,
         id: &str,
-        is_folder: bool,
+        attributes: Option<FileAttributes>,
         budget: &Budget,
     ) -> Result<Self, TransferError> {
         let mut files = files.clone();
-        let mut attributes = None;
-        if is_folder {
+        if attributes
+            .as_ref()
+            .is_some_and(|attributes| attributes.kind == "folder")
+        {
             // The entry of a folder has no content to protect.
             files = files.with_encryption(Vec::new());
-            let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-            attributes = Some(FileAttributes {
-                kind: "folder".to_owned(),
-                mode: 0o755,
-                modified_at: now.as_secs().cast_signed(),
-                ..FileAttributes::default()
-            });
         }
         let writer = Writer::new(&files, &StoreOptions::default(), Some(id)).await?;
         require_compositions(Some(&writer.limits), "uploads through a gateway")?;

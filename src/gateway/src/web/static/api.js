@@ -1,53 +1,196 @@
-// Calls to the gateway. The token stays in this tab, and never appears in a URL.
+// Calls to the gateway, with the user's token or with the secret of a link.
 
-/** @typedef {{file_id: string, file_size: number, written_at: number, content_type: string, attributes?: {kind: string, link_target: string}}} StoredFile */
-/** @typedef {{file: StoredFile, safe_copies: number, version: string, deleted_at: number, expires_at: number, is_moved: boolean}} Entry */
-/** @typedef {{items: Entry[], folders?: {prefix: string}[], next_page_token?: string}} Page */
+/**
+ * @typedef {object} Entry a file, or a folder, whose id ends with a slash
+ * @property {string} id
+ * @property {number} size
+ * @property {number} modified in Unix milliseconds; 0 if it is not known
+ * @property {string} [type]
+ * @property {string} [version] missing for the current file
+ * @property {number} [copies] missing unless the file is known to be healthy
+ * @property {string} [target] of a symbolic link
+ */
 
+/** @typedef {{entries: Entry[], next_page_token: string | null, unknown: string[], history_start: string | null}} Page */
+/** @typedef {{folder: string, at?: string, search?: string, deep?: boolean}} Selector */
+/** @typedef {Record<string, string | number | boolean | undefined>} Query */
+
+const TIMEOUT_MS = 120_000;
+
+/** The credentials of this page. They do not change while it is open, so no upload can continue as somebody else. */
+export const credentials = { token: "", link: "" };
+
+/** A request that has failed. Its message is a sentence for people. */
 export class Refusal extends Error {
-  /** @param {number} status @param {{details?: string} | null} body */
+  /**
+   * @param {number} status 0 if there was no answer
+   * @param {{error?: string, for_people?: string} | null} body
+   */
   constructor(status, body) {
-    super(body?.details ?? (status ? `The gateway answered with status ${status}.` : "The gateway does not answer."));
+    const fromProxy = status === 413 ? "A server on the way refuses files of this size." : "";
+    super(body?.for_people ?? (fromProxy || "The site cannot be reached. Check your connection."));
     this.status = status;
+    this.code = body?.error ?? "";
+  }
+
+  /** The same request may succeed later. */
+  get isTemporary() {
+    const isBroken = ["IncompleteBody", "RequestTimeout", "BadDigest"].includes(this.code);
+    return isBroken || [0, 408, 429, 502, 503, 504].includes(this.status);
   }
 }
 
-export const token = () => sessionStorage.getItem("token") ?? "";
+/** @param {unknown} error @param {number} status */
+export const hasStatus = (error, status) => error instanceof Refusal && error.status === status;
 
 /** @returns {Record<string, string>} */
-export const credentials = () => (token() ? { Authorization: `Bearer ${token()}` } : {});
+export const authorization = () => (credentials.token ? { Authorization: `Bearer ${credentials.token}` } : {});
 
-/** @param {string} id */
-export const address = (id) => `files/${encodeURIComponent(id)}`;
-
-/** @param {string} method @param {string} path @param {object} [body] */
-export async function call(method, path, body) {
-  const headers = { ...credentials(), ...(body && { "Content-Type": "application/json" }) };
-  const response = await fetch(path, { method, headers, body: body && JSON.stringify(body), cache: "no-store" }).catch(
-    () => {
-      throw new Refusal(0, null);
-    },
-  );
-  if (!response.ok) throw new Refusal(response.status, await response.json().catch(() => null));
-  return response.status === 200 ? response.json() : null;
+/**
+ * Returns a relative address, because a proxy may serve the gateway below a path.
+ * @param {string} path
+ * @param {Query} [query]
+ */
+export function address(path, query = {}) {
+  const parameters = new URLSearchParams();
+  /** @type {Query} */
+  const all = { ...query, link: credentials.link };
+  for (const [name, value] of Object.entries(all)) {
+    if (value !== undefined && value !== "" && value !== false) parameters.set(name, String(value));
+  }
+  const text = parameters.toString();
+  return text ? `${path}?${text}` : path;
 }
 
-/** @param {string} list @param {Record<string, string>} query */
-export const read = (list, query) => call("GET", `api/${list}?${new URLSearchParams(query)}`);
+/** @param {string} id @param {Query} [query] */
+export const fileAddress = (id, query) => address(`files/${encodeURIComponent(id)}`, query);
 
-/** Yields all entries below a prefix. @param {string} list @param {string} prefix */
-export async function* entries(list, prefix) {
+/** Returns the full address for a path from the gateway. @param {string} path */
+export const absolute = (path) => new URL(`.${path}`, location.href).href;
+
+/**
+ * @param {string} url
+ * @param {RequestInit} options
+ */
+export async function send(url, options) {
+  try {
+    const response = await fetch(url, { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS), ...options });
+    const body = await response.blob();
+    if (response.ok) return body;
+    const isJson = body.type.startsWith("application/json");
+    throw new Refusal(response.status, isJson ? JSON.parse(await body.text()) : null);
+  } catch (error) {
+    throw error instanceof Refusal ? error : new Refusal(0, null);
+  }
+}
+
+/**
+ * @param {string} method
+ * @param {string} url
+ * @param {object} [body]
+ * @returns {Promise<any>}
+ */
+export async function call(method, url, body) {
+  const headers = { ...authorization(), ...(body && { "Content-Type": "application/json" }) };
+  const answer = await send(url, { method, headers, body: body && JSON.stringify(body) });
+  return answer.size ? JSON.parse(await answer.text()) : null;
+}
+
+/** @param {string} name @param {Query} [query] */
+export const read = (name, query) => call("GET", address(`api/${name}`, query));
+
+/** @param {string} name @param {object} body @param {Query} [query] */
+export const post = (name, body, query) => call("POST", address(`api/${name}`, query), body);
+
+/**
+ * Yields the pages of a list.
+ * @param {string} name
+ * @param {Query} query
+ * @returns {AsyncGenerator<any>}
+ */
+export async function* pages(name, query) {
   let next = "";
   do {
-    /** @type {Page} */
-    const page = await read(list, { prefix, limit: "500", page_token: next });
-    yield* page.items;
+    const page = await read(name, { ...query, page_token: next });
+    yield page;
     next = page.next_page_token ?? "";
   } while (next);
 }
 
-/** @param {string} id @returns {Promise<{url: string, ends_with_process: boolean}>} */
-export async function link(id, version = "", lifetime = "12h") {
-  const made = await call("POST", "api/links", { id, version, expires_in: lifetime });
-  return { ...made, url: new URL(`.${made.path}`, location.href).href };
+/**
+ * @param {Selector} selector
+ * @returns {Promise<Entry[]>}
+ */
+export async function allEntries(selector) {
+  const found = [];
+  for await (const page of pages("entries", selector)) found.push(...page.entries);
+  return found;
+}
+
+/**
+ * Returns these files, and all that is in these folders.
+ * @param {Entry[]} entries
+ * @param {string} [at]
+ */
+export async function withContents(entries, at) {
+  /** @type {Map<string, Entry>} */
+  const found = new Map();
+  for (const entry of entries) {
+    const contents = entry.id.endsWith("/") ? await allEntries({ folder: entry.id, deep: true, at }) : [entry];
+    for (const each of contents) found.set(each.id, each);
+  }
+  return [...found.values()];
+}
+
+/**
+ * Returns an address from which the browser can load a file by itself.
+ * @param {Entry} entry
+ */
+export async function contentAddress({ id, version }) {
+  if (credentials.link) return fileAddress(id, { version });
+  const link = await post("links", { id, version, expires_in: "12h", unlisted: true });
+  return absolute(link.path);
+}
+
+/**
+ * Returns a function that runs tasks, but only a few at a time.
+ * @param {number} count
+ */
+export function limited(count) {
+  let free = count;
+  /** @type {(() => void)[]} */
+  const waiting = [];
+  /** @template T @param {() => Promise<T>} task */
+  return async (task) => {
+    if (free > 0) free -= 1;
+    else await new Promise((resolve) => waiting.push(() => resolve(undefined)));
+    try {
+      return await task();
+    } finally {
+      const next = waiting.shift();
+      if (next) next();
+      else free += 1;
+    }
+  };
+}
+
+/**
+ * Works through items with a few workers. After a failure, no further item is begun, and those that were begun are awaited.
+ * @template T
+ * @param {T[]} items
+ * @param {number} workers
+ * @param {(item: T) => Promise<unknown>} work
+ */
+export async function forEachInParallel(items, workers, work) {
+  const queue = items.values();
+  /** @type {unknown[]} */
+  const failures = [];
+  const worker = async () => {
+    for (const item of queue) {
+      if (failures.length) return;
+      await work(item).catch((error) => failures.push(error));
+    }
+  };
+  await Promise.all(Array.from({ length: workers }, worker));
+  if (failures.length) throw failures[0];
 }

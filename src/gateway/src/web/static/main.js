@@ -1,234 +1,252 @@
-// The page: signing in, and the list of a folder.
+// The file manager: lays out the page, and keeps its list current.
 
-import { createFolder, download, showAccessKey } from "./actions.js";
-import { Refusal, read, token } from "./api.js";
-import { showDeleted, showDetails } from "./details.js";
-import { button, buttons, bytes, element, errorLine, explain, field, report, time } from "./parts.js";
-import { panel, upload, uploadDropped } from "./uploads.js";
+import {
+  account,
+  canWrite,
+  findToken,
+  home,
+  loadAccount,
+  ownSubfolders,
+  quotaMeter,
+  showAccessKey,
+  signInForm,
+  signOut,
+} from "./account.js";
+import { actionsFor, canMove, folderActions } from "./actions.js";
+import { credentials, hasStatus } from "./api.js";
+import { moveInto } from "./changes.js";
+import { watchDragging } from "./dragging.js";
+import { count, escaped, names } from "./format.js";
+import { healthLabel, recheckDoubts } from "./health.js";
+import { Listing, viewSwitch } from "./listing.js";
+import { nameOf, quoted } from "./names.js";
+import {
+  box,
+  button,
+  element,
+  errorLine,
+  exactTime,
+  explain,
+  iconButton,
+  logo,
+  menu,
+  paragraph,
+  redraw,
+  tray,
+} from "./parts.js";
+import { breadcrumbs, fragmentOf, goTo, placeInAddress } from "./place.js";
+import { showLinks } from "./sharing.js";
+import { picker, remindOfUnfinished, uploadButton } from "./uploads.js";
+import { showViewer } from "./viewer.js";
 
 const REFRESH_MS = 10_000;
+const SEARCH_DELAY_MS = 350;
 
-const folder = () => new URLSearchParams(location.hash.slice(1)).get("folder") ?? "";
+/** The actions on the folder that have buttons of their own on a wide screen. */
+const PROMINENT = ["New folder", "Restore this folder", "Deleted files"];
 
-/** @param {string} id @param {string} name */
-const folderLink = (id, name) =>
-  element("a", { href: `#folder=${encodeURIComponent(id).replaceAll("%2F", "/")}` }, name);
+/** @type {import("./place.js").Place} */
+let place = { folder: "" };
+/** The list has one page, so it is cheap to read it again and again. */
+let isRefreshed = false;
+let isSignedOut = false;
 
-/** @param {boolean} webkitdirectory */
-function picker(webkitdirectory) {
-  const input = element("input", { type: "file", multiple: true, hidden: true, webkitdirectory });
-  input.onchange = () => {
-    upload(
-      [...(input.files ?? [])].map((content) => ({
-        id: folder() + (content.webkitRelativePath || content.name),
-        content,
-      })),
-    ).catch(report);
-    input.value = "";
-  };
-  return [
-    input,
-    button(webkitdirectory ? "Upload folder" : "Upload files", () => input.click(), webkitdirectory ? "" : "primary"),
-  ];
+const user = box("user");
+const path = element("nav", { ariaLabel: "Folder", tabIndex: -1 });
+const search = element("input", { type: "search", placeholder: "Search this folder", ariaLabel: "Search this folder" });
+const tools = element("div", { className: "tools", tabIndex: -1 });
+const banner = box("card banner");
+const problem = errorLine();
+const filePicker = picker(() => place.folder, false);
+const folderPicker = picker(() => place.folder, true);
+const main = element("main", { className: "stack" });
+const extras = box("");
+const footer = element("footer", {}, element("a", { href: "status" }, "Network status"), extras);
+
+const listing = new Listing({
+  linkTo: (folder) => fragmentOf({ folder, at: place.at }),
+  open: (file, files) => showViewer(file, files, viewerButtons),
+  onSelect: drawTools,
+  showMenu: (entry) => menu(escaped(nameOf(entry.id)), actionsFor([entry], place)),
+  health: (entry) => (place.at || place.search ? "" : healthLabel(entry, isRefreshed)),
+});
+listing.isGrid = localStorage.getItem("view") === "grid";
+
+/** @param {import("./api.js").Entry} file @param {() => void} close */
+function viewerButtons(file, close) {
+  /** @type {import("./actions.js").Action[]} */
+  const actions = actionsFor([file], place).map(([label, action]) => [
+    label,
+    async () => (await action()) === true && close(),
+  ]);
+  const direct = actions.slice(0, 2).map(([label, action], at) => button(label, action, at ? "" : "primary"));
+  const more = iconButton("more", "More actions", () => menu(escaped(nameOf(file.id)), actions.slice(2)));
+  return actions.length > 2 ? [...direct, more] : direct;
 }
 
-const [account, problem, path] = [buttons(), errorLine(), element("nav", { ariaLabel: "Folder", tabIndex: -1 })];
-const [list, main] = [element("section", { className: "card", ariaLabel: "Files" }), element("main", {})];
-const tools = element(
-  "div",
-  { className: "row" },
-  path,
-  buttons(
-    ...picker(false),
-    ...picker(true),
-    button("New folder", () => createFolder(folder())),
-    button("Deleted files", () => showDeleted(folder())),
-  ),
-);
-
-/** What is shown: the page tokens that led here, and the last answer. `turn` tells a late answer from the newest one. */
-const state = { tokens: /** @type {string[]} */ ([]), answer: "", turn: 0 };
-
-function showSignIn() {
-  const input = element("input", { type: "password", required: true, autocomplete: "current-password" });
-  const form = element(
-    "form",
-    { className: "card" },
-    element("h2", {}, "Sign in"),
-    field("Token", input),
-    element("small", {}, "The operator of the network creates tokens. Yours stays in this tab."),
-    buttons(element("button", { className: "primary" }, "Sign in")),
-  );
-  form.onsubmit = (event) => {
-    event.preventDefault();
-    sessionStorage.setItem("token", input.value.trim().replace(/[^!-~]/g, "?"));
-    show();
-  };
-  if (!token()) problem.replaceChildren();
-  sessionStorage.clear();
-  account.replaceChildren();
-  main.replaceChildren(problem, form, panel);
-  input.focus();
-}
-
-/** @param {string} name @param {string} id @param {import("./api.js").Entry} [entry] */
-function row(name, id, entry) {
-  const file = entry?.file;
-  const open = () => showDetails(id, file);
-  const isPlain = file && file.attributes?.kind !== "link";
-  const action = isPlain ? button("Download", () => download(id), "wide") : button("More", open);
-  action.ariaLabel = `${action.textContent}: ${name}`;
-  const copies = entry?.safe_copies ?? 0;
-  const health = element(
-    "span",
-    { className: copies ? "badge good" : "badge muted" },
-    isPlain ? (copies ? "healthy" : "checking") : "",
-  );
-  const reason = element("small", {});
-  if (isPlain && !copies) doubts.push({ id, health, reason });
-  const count =
-    copies && file?.file_size
-      ? element("span", { className: "note wide" }, ` ${copies} ${copies > 1 ? "copies" : "copy"}`)
-      : "";
-  return element(
-    "tr",
-    {},
-    element("td", {}, file ? button(name, open, "name") : folderLink(id, name), reason),
-    element("td", {}, isPlain ? bytes(file.file_size) : ""),
-    element("td", { className: "wide" }, file ? time(file.written_at) : ""),
-    element("td", {}, health, count),
-    element("td", {}, action),
-  );
-}
-
-/** Files that the list does not show to be healthy. @type {{id: string, health: HTMLElement, reason: HTMLElement}[]} */
-let doubts = [];
-
-/** @param {number} turn */
-async function explainDoubts(turn) {
-  for (const { id, health, reason } of doubts) {
-    if (turn !== state.turn) return;
-    const [checked] = (await read("fsck", { prefix: id, limit: "1" })).items;
-    const word = checked?.file_id === id ? checked.health : "unknown";
-    if (word === health.textContent) continue;
-    health.textContent = word;
-    health.className = `badge ${word === "healthy" ? "good" : ["lost", "unavailable"].includes(word) ? "critical" : "warning"}`;
-    reason.textContent = ["healthy", "unknown"].includes(word)
-      ? ""
-      : `${checked.affected_chunks} of ${checked.chunks} chunks lack copies`;
+function drawTools() {
+  const { selection, entries } = listing;
+  tools.classList.toggle("selecting", selection.length > 0);
+  if (selection.length) {
+    const actions = actionsFor(selection, place, selection.length === entries.length);
+    const usual = actions.filter(([label]) => label !== "Versions and health");
+    const clear = iconButton("close", "Clear the selection", () => listing.select([]));
+    const number = element("span", { role: "status" }, `${count(selection.length)} selected`);
+    redraw(tools, clear, number, ...usual.map(([label, action]) => button(label, action)));
+    return;
   }
+  const actions = folderActions(place, () => folderPicker.click());
+  const prominent = actions.filter(([label]) => PROMINENT.includes(label));
+  const rememberView = () => localStorage.setItem("view", listing.isGrid ? "grid" : "list");
+  redraw(
+    tools,
+    canWrite(place.folder) && !place.at ? uploadButton(filePicker) : "",
+    ...prominent.map(([label, action]) => button(label, action, "wide")),
+    button("More…", () => menu(quoted(place.folder), actions)),
+    box("spacer"),
+    viewSwitch(listing, rememberView),
+  );
 }
 
-/** @param {import("./api.js").Page} page */
-function showPage({ items, folders = [], next_page_token: next }) {
-  const start = folder().length;
-  doubts = [];
-  const rows = [
-    ...folders.map(({ prefix }) => row(prefix.slice(start), prefix)),
-    ...items
-      .filter(({ file }) => file.file_id.length > start)
-      .map((entry) => row(entry.file.file_id.slice(start), entry.file.file_id, entry)),
-  ];
-  const heads = ["Name", "Size", "Written", "Health", ""].map((name) =>
-    element("th", { className: name === "Written" ? "wide" : "" }, name),
-  );
-  /** @param {string} label @param {string[]} tokens */
-  const turnTo = (label, tokens) =>
-    button(label, () => {
-      state.tokens = tokens;
-      path.focus();
-      return show();
-    });
-  const controls = () => [...list.querySelectorAll("a, button")];
-  const focused = controls().indexOf(document.activeElement ?? list);
-  list.replaceChildren(
-    rows.length
-      ? element("table", {}, element("tr", {}, ...heads), ...rows)
-      : element("p", { className: "empty" }, "No files here. Drop files or folders on this page."),
-    buttons(
-      state.tokens.length ? turnTo("Previous page", state.tokens.slice(0, -1)) : "",
-      next ? turnTo("Next page", [...state.tokens, next]) : "",
-    ),
-  );
-  /** @type {HTMLElement | undefined} */ (controls()[focused])?.focus();
+function drawAccount() {
+  const name = account.name ? element("strong", {}, escaped(account.name)) : "";
+  const leave = credentials.token ? button("Sign out", signOut, "plain") : "";
+  redraw(user, quotaMeter(place.folder), name, button("Your links", showLinks, "plain"), leave);
+  const key = credentials.token && account.has_access_keys ? button("S3 key", showAccessKey, "plain") : "";
+  redraw(extras, key);
 }
 
-async function show() {
-  const turn = ++state.turn;
+/** @param {{unknown: Set<string>, historyStart: string}} [notes] */
+function drawBanner(notes) {
+  const { folder, at } = place;
+  if (!at) return banner.replaceChildren();
+  const back = button("Back to today", () => goTo({ folder }));
+  if (notes?.historyStart) {
+    // The start moves on while old versions expire.
+    const start = Math.min(Date.parse(notes.historyStart) + 5_000, Date.now() + account.clockOffset);
+    const earliest = button("Show the earliest moment", () => goTo({ folder, at: new Date(start).toISOString() }));
+    const text = `The history of this folder only goes back to ${exactTime(Date.parse(notes.historyStart))}.`;
+    listing.emptyText = "Nothing is known about this moment.";
+    listing.draw();
+    return redraw(banner, paragraph(text), earliest, back);
+  }
+  const unknown = [...(notes?.unknown ?? [])].map(nameOf);
+  const gaps = unknown.length ? ` Not shown, because their history is shorter: ${names(unknown)}.` : "";
+  return redraw(banner, paragraph(`This is the folder as it was on ${exactTime(Date.parse(at))}.${gaps}`), back);
+}
+
+function emptyText() {
+  if (place.search) return `No name in this folder contains “${escaped(place.search)}”.`;
+  if (place.at) return "This folder was empty, or did not exist.";
+  return canWrite(place.folder)
+    ? "This folder is empty. Drop files or folders here to upload them."
+    : "This folder is empty.";
+}
+
+/** @param {unknown} error */
+function showFailure(error) {
+  // An old list would still say "healthy".
+  listing.reset(place.folder, emptyText());
+  listing.element.hidden = true;
+  problem.textContent = explain(error);
+  if (!hasStatus(error, 401) && !(hasStatus(error, 403) && !account.readable.length)) return;
+  isSignedOut = true;
+  for (const open of document.querySelectorAll("dialog")) open.close();
+  user.replaceChildren();
+  extras.replaceChildren();
+  main.replaceChildren(signInForm(credentials.token ? explain(error) : ""));
+  main.querySelector("input")?.focus();
+}
+
+/** Reads the account and the list again. If the address has changed, it goes there. */
+async function refresh() {
+  if (isSignedOut) return;
   try {
-    const page = await read("folder", {
-      prefix: folder(),
-      delimiter: "/",
-      with_copies: "true",
-      limit: "200",
-      page_token: state.tokens.at(-1) ?? "",
-    });
-    if (turn !== state.turn) return;
-    if (!state.answer) problem.replaceChildren();
-    if (!list.isConnected) showFrame();
-    if (JSON.stringify(page) !== state.answer) showPage(page);
-    state.answer = JSON.stringify(page);
-    await explainDoubts(turn);
+    if (!account.readable.length) await loadAccount();
+    const wanted = placeInAddress(home());
+    if (JSON.stringify(wanted) !== JSON.stringify(place) || !path.isConnected) enter(wanted);
+    const extra = place.at || place.search ? [] : ownSubfolders(place.folder);
+    const [notes] = await Promise.all([listing.load(place, extra), loadAccount()]);
+    if (!notes) return;
+    const wasRefreshed = isRefreshed;
+    isRefreshed = notes.pages === 1 && !place.at && !place.search;
+    if (isRefreshed !== wasRefreshed) listing.draw();
+    listing.element.hidden = false;
+    problem.replaceChildren();
+    drawAccount();
+    drawBanner(notes);
+    recheckDoubts();
   } catch (error) {
-    if (turn !== state.turn) return;
-    // An old list would still say "healthy".
-    state.answer = "";
-    list.replaceChildren();
-    problem.textContent = explain(error);
-    if (error instanceof Refusal && (error.status === 401 || (error.status === 403 && !token()))) showSignIn();
-    else if (!list.isConnected) showFrame();
+    showFailure(error);
   }
 }
 
-function showFrame() {
-  main.replaceChildren(tools, problem, panel, list);
-  if (token())
-    account.replaceChildren(
-      button("S3 key", showAccessKey),
-      button("Sign out", () => {
-        sessionStorage.clear();
-        location.assign(".");
-      }),
-    );
+/** @param {import("./place.js").Place} wanted */
+function enter(wanted) {
+  const hasMoved = wanted.folder !== place.folder && path.isConnected;
+  place = wanted;
+  if (!path.isConnected) {
+    main.replaceChildren(box("row", path, search), tools, banner, problem, listing.element, filePicker, folderPicker);
+    remindOfUnfinished();
+  }
+  document.title = `${escaped(nameOf(place.folder)) || "All files"} · ZephyrFS`;
+  if (document.activeElement !== search) search.value = place.search ?? "";
+  path.replaceChildren(...breadcrumbs(home(), place.folder, (folder) => fragmentOf({ folder, at: place.at })));
+  isRefreshed = false;
+  problem.replaceChildren();
+  listing.element.hidden = false;
+  listing.reset(place.folder, emptyText());
+  drawAccount();
+  drawBanner();
+  if (hasMoved) {
+    search.value = place.search ?? "";
+    scrollTo(0, 0);
+    listing.element.focus({ preventScroll: true });
+  }
 }
 
-function openFolder() {
-  const names = folder().split("/").slice(0, -1);
-  path.replaceChildren(
-    folderLink("", "All files"),
-    ...names.flatMap((name, at) => [" / ", folderLink(`${names.slice(0, at + 1).join("/")}/`, name)]),
-  );
-  Object.assign(state, { tokens: [], answer: "" });
-  show();
-}
+let searchTimer = 0;
+search.oninput = () => {
+  clearTimeout(searchTimer);
+  searchTimer = setTimeout(() => {
+    const next = fragmentOf({ ...place, search: search.value.trim() });
+    // One step back leaves the search, however many letters it has.
+    if (place.search) location.replace(next);
+    else location.assign(next);
+  }, SEARCH_DELAY_MS);
+};
 
-document.body.append(
-  element(
-    "header",
-    {},
-    element("img", { src: "page/icon.svg", alt: "", width: 26, height: 26 }),
-    element("h1", {}, "ZephyrFS files"),
-    element("a", { href: "status" }, "Network status"),
-    account,
-  ),
-  main,
-);
-addEventListener("hashchange", openFolder);
-addEventListener("fileschange", show);
-addEventListener("dragover", (event) => {
+addEventListener("keydown", (event) => {
+  const isTyping = event.target instanceof HTMLInputElement && event.target.type !== "checkbox";
+  if (isTyping || document.querySelector("dialog[open]") || !path.isConnected) return;
+  const deletion = [...tools.querySelectorAll("button")].find((control) => control.textContent === "Delete");
+  if (event.key === "/") search.focus();
+  else if (event.key === "a" && (event.ctrlKey || event.metaKey) && !listing.isLoading) listing.select(listing.entries);
+  else if (event.key === "Escape") listing.select([]);
+  else if (event.key === "Delete") deletion?.click();
+  else return;
   event.preventDefault();
-  main.className = "dropping";
 });
-addEventListener("dragleave", () => {
-  main.className = "";
+
+watchDragging({
+  shownFolder: () => place.folder,
+  accepts: (folder) => canWrite(folder) && !place.at && !isSignedOut,
+  pickUp: (id) => {
+    const entries = listing.selected.has(id) ? listing.selection : listing.entries.filter((entry) => entry.id === id);
+    if (place.at || !canMove(entries)) return undefined;
+    return async (folder) => folder !== id && moveInto(entries, folder);
+  },
 });
-addEventListener("drop", (event) => {
-  event.preventDefault();
-  main.className = "";
-  if (event.dataTransfer && list.isConnected) uploadDropped(event.dataTransfer, folder()).catch(report);
-});
-openFolder();
+
+main.append(problem);
+document.body.append(element("header", {}, logo(), element("h1", {}, "ZephyrFS"), user), main, tray, footer);
+await findToken();
+addEventListener("hashchange", () => (location.hash.includes("token=") ? location.reload() : refresh()));
+addEventListener("fileschange", refresh);
+const refreshIfCheap = () => !document.hidden && (isRefreshed || problem.textContent) && refresh();
+document.addEventListener("visibilitychange", refreshIfCheap);
+await refresh();
 for (;;) {
   await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
-  if (list.isConnected && !document.hidden) await show();
+  await refreshIfCheap();
 }

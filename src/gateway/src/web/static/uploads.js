@@ -1,132 +1,260 @@
-// Uploads files and folders, with progress. An existing file is replaced only after a question.
+// Takes the files that the user chooses or drops, and shows how their upload goes.
 
-import { address, credentials, Refusal, read } from "./api.js";
-import { ask, button, buttons, bytes, changed, element, explain } from "./parts.js";
+import { call, credentials, fileAddress, forEachInParallel } from "./api.js";
+import { whileLooking } from "./batches.js";
+import { askAboutClashes, entriesAround } from "./clashes.js";
+import { count, counted, escaped, size } from "./format.js";
+import { isFolder, nameOf, quoted, Taken } from "./names.js";
+import { box, button, changed, element, explain, icon, iconButton, paragraph, report, tray } from "./parts.js";
+import { discard, persist, sendFile, unfinished } from "./transfer.js";
 
-/** @typedef {{id: string, content: Blob}} Upload */
+/** @typedef {{path: string, file: File}} Chosen a file, or a folder, whose path ends with a slash */
+/** @typedef {{id: string, file: File, replace: boolean}} Upload */
 
-/** Browsers open six connections, and browsing needs some too. */
-const PARALLEL = 4;
+const PARALLEL_FILES = 4;
+const MAX_LISTED_FAILURES = 5;
 
-/** A larger file is looked up first, so that it is not sent in vain. */
-const LARGE = 1 << 20;
+/** The rate is that of this last stretch of time. */
+const RATE_WINDOW_MS = 10_000;
 
-export const panel = element("section", { className: "card stack", ariaLabel: "Uploads" });
+const reminders = box("");
+tray.prepend(reminders);
 
+let running = 0;
 addEventListener("beforeunload", (event) => {
-  if (panel.querySelector("progress")) event.preventDefault();
+  if (running) event.preventDefault();
 });
 
-/**
- * @param {Upload} upload @param {boolean} replaces @param {AbortSignal} signal @param {(sent: number) => void} advance
- */
-async function send({ id, content }, replaces, signal, advance) {
-  if (!replaces && content.size > LARGE && (await read("folder", { prefix: id, exact: "true" })).items.length)
-    throw new Refusal(412, null);
-  signal.throwIfAborted();
-  // Unlike fetch, this reports the progress.
-  const request = new XMLHttpRequest();
-  request.open("PUT", address(id));
-  request.responseType = "json";
-  for (const [name, value] of Object.entries(credentials())) request.setRequestHeader(name, value);
-  if (!replaces && !id.endsWith("/")) request.setRequestHeader("If-None-Match", "*");
-  request.upload.onprogress = (event) => advance(event.loaded);
-  const abort = () => request.abort();
-  signal.addEventListener("abort", abort);
-  await new Promise((resolve) => {
-    request.onloadend = resolve;
-    request.send(content);
-  });
-  signal.removeEventListener("abort", abort);
-  if (request.status !== 201 && request.status !== 204) throw new Refusal(request.status, request.response);
+/** @param {number} seconds */
+function remaining(seconds) {
+  if (seconds < 90) return `${Math.max(1, Math.round(seconds))} s left`;
+  const minutes = Math.round(seconds / 60);
+  return minutes < 90 ? `${minutes} min left` : `${Math.floor(minutes / 60)} h ${minutes % 60} min left`;
 }
 
-/** @param {Upload[]} uploads @returns {Promise<void>} */
-export async function upload(uploads, replaces = false) {
-  if (!uploads.length) return;
-  const [total, cancel] = [uploads.reduce((sum, { content }) => sum + content.size, 0), new AbortController()];
-  const [bar, text] = [
-    element("progress", { max: total || 1, value: 0, ariaLabel: "Progress" }),
-    element("span", { role: "status" }, "Uploading…"),
-  ];
-  const actions = buttons(button("Cancel", () => cancel.abort()));
-  const batch = element("div", {}, element("div", { className: "row" }, text, actions), bar);
-  panel.append(batch);
-  const [queue, left, existing] = [uploads.values(), new Set(uploads), /** @type {Upload[]} */ ([])];
-  const work = async () => {
-    for (const next of queue) {
-      let sent = 0;
-      try {
-        await send(next, replaces, cancel.signal, (now) => {
-          bar.value += now - sent;
-          sent = now;
-        });
-        left.delete(next);
-      } catch (error) {
-        if (error instanceof Refusal && error.status === 412) existing.push(next);
-        else if (!cancel.signal.aborted && batch.children.length < 12)
-          batch.append(element("p", { className: "error" }, `${next.id}: ${explain(error)}`));
-      }
-      text.textContent = `Stored ${uploads.length - left.size} of ${uploads.length} (${bytes(total)})`;
+/** The card that shows one batch of uploads. */
+class Progress {
+  stop = new AbortController();
+  /** The files in transit, with their stored bytes and the reason why they wait. @type {Map<Upload, {stored: number, reason: string}>} */
+  active = new Map();
+  doneFiles = 0;
+  doneBytes = 0;
+  sentBytes = 0;
+  /** Times and values of `sentBytes`. @type {[number, number][]} */
+  #samples = [];
+  #name = paragraph("", "subject");
+  #facts = element("small", {});
+  #bar = element("progress", { ariaLabel: "Upload" });
+
+  /** @param {Upload[]} files */
+  constructor(files) {
+    this.totalFiles = files.length;
+    this.totalBytes = files.reduce((sum, { file }) => sum + file.size, 0);
+    const cancel = button("Cancel", () => this.stop.abort());
+    this.card = element("section", { className: "card stack upload", ariaLabel: "Uploads" });
+    this.card.append(box("title", this.#name, cancel), this.#bar, this.#facts);
+  }
+
+  draw() {
+    const states = [...this.active.values()];
+    const stored = states.reduce((sum, state) => sum + state.stored, this.doneBytes);
+    const [current] = this.active.keys();
+    if (current) this.#name.textContent = `Uploading ${escaped(nameOf(current.id))}`;
+    Object.assign(this.#bar, { max: this.totalBytes || 1, value: stored });
+
+    const time = performance.now();
+    this.#samples = [...this.#samples.filter(([at]) => time - at < RATE_WINDOW_MS), [time, this.sentBytes]];
+    const [since = time, sentThen = 0] = this.#samples[0] ?? [];
+    const rate = ((this.sentBytes - sentThen) * 1000) / (time - since);
+    const facts = [`${size(stored)} of ${size(this.totalBytes)}`];
+    if (this.totalFiles > 1) facts.unshift(`${count(this.doneFiles)} of ${count(this.totalFiles)} files`);
+    if (rate > 0) facts.push(`${size(Math.round(rate))}/s`, remaining((this.totalBytes - stored) / rate));
+    const reason = states.find((state) => state.reason)?.reason;
+    this.#facts.textContent = reason ? `${reason} The upload continues by itself.` : facts.join(" · ");
+  }
+}
+
+/** @param {Upload} upload @param {Progress} progress */
+async function sendOne(upload, progress) {
+  const state = { stored: 0, reason: "" };
+  progress.active.set(upload, state);
+  /** @type {import("./transfer.js").Transfer} */
+  const transfer = {
+    ...upload,
+    signal: progress.stop.signal,
+    advance: (stored, sent) => {
+      state.stored = stored;
+      progress.sentBytes += sent;
+    },
+    wait: (reason) => {
+      state.reason = reason;
+    },
+  };
+  try {
+    if (isFolder(upload.id)) return await persist(transfer, () => call("PUT", fileAddress(upload.id)));
+    await sendFile(transfer);
+    progress.doneFiles += 1;
+    progress.doneBytes += upload.file.size;
+    return undefined;
+  } finally {
+    progress.active.delete(upload);
+  }
+}
+
+/** @param {Upload[]} uploads @param {number} unchanged files that need no upload @returns {Promise<void>} */
+async function sendAll(uploads, unchanged = 0) {
+  const progress = new Progress(uploads.filter(({ id }) => !isFolder(id)));
+  const { card, stop } = progress;
+  tray.prepend(card);
+  reminders.replaceChildren();
+  const timer = setInterval(() => progress.draw(), 250);
+  const left = new Set(uploads);
+  /** @type {string[]} */
+  const failures = [];
+  running += 1;
+  await forEachInParallel(uploads, PARALLEL_FILES, async (upload) => {
+    if (stop.signal.aborted) return;
+    try {
+      await sendOne(upload, progress);
+      left.delete(upload);
+    } catch (error) {
+      if (!stop.signal.aborted) failures.push(`${quoted(upload.id)}: ${explain(error)}`);
     }
-  };
-  await Promise.all(Array.from({ length: PARALLEL }, work));
-  bar.remove();
-  if (cancel.signal.aborted) text.prepend("Cancelled. ");
+  });
+  running -= 1;
+  clearInterval(timer);
   changed();
-  const retry = () => {
-    batch.remove();
-    return upload([...left], replaces);
-  };
-  actions.replaceChildren(
-    left.size ? button("Retry the rest", retry) : "",
-    button("Dismiss", () => batch.remove()),
+
+  const { doneFiles, totalFiles, doneBytes } = progress;
+  const share = doneFiles < totalFiles ? `${count(doneFiles)} of ` : "";
+  const sentences = [
+    stop.signal.aborted ? "Cancelled." : "",
+    totalFiles || !unchanged ? `Uploaded ${share}${counted(totalFiles, "file")} (${size(doneBytes)}).` : "",
+    unchanged ? `${counted(unchanged, "file was", "files were")} already there.` : "",
+  ];
+  const result = element("p", { role: "status" }, sentences.join(" ").trim());
+  const retry = button("Retry the rest", () => {
+    card.remove();
+    return sendAll([...left]);
+  });
+  // Only the last success is worth keeping.
+  for (const earlier of tray.querySelectorAll(".succeeded")) earlier.remove();
+  card.classList.toggle("succeeded", left.size === 0);
+  card.replaceChildren(
+    box(
+      "title",
+      result,
+      iconButton("close", "Dismiss", () => card.remove()),
+    ),
+    ...failures.slice(0, MAX_LISTED_FAILURES).map((failure) => paragraph(failure, "error")),
+    left.size ? box("buttons", retry) : "",
   );
-  if (!existing.length || cancel.signal.aborted) return;
-  const names = existing.slice(0, 10).map(({ id }) => element("p", {}, id));
-  if (
-    !(await ask(
-      existing.length > 1 ? `Replace ${existing.length} files?` : "Replace this file?",
-      names,
-      "Replace",
-      () => {},
-    ))
-  )
-    return;
-  for (const each of existing) left.delete(each);
-  if (!left.size) batch.remove();
-  await upload(existing, true);
+  if (!running) remindOfUnfinished();
 }
 
-/** @param {FileSystemEntry} entry @param {string} folder @returns {Promise<Upload[]>} */
-async function walk(entry, folder) {
-  const id = folder + entry.name;
-  if (entry.isFile)
-    return [
-      {
-        id,
-        content: await new Promise((resolve, reject) =>
-          /** @type {FileSystemFileEntry} */ (entry).file(resolve, reject),
-        ),
-      },
-    ];
-  const [reader, found] = [
-    /** @type {FileSystemDirectoryEntry} */ (entry).createReader(),
-    /** @type {Upload[][]} */ ([]),
-  ];
+/** Uploads into a folder, after the user has decided about names that are taken. @param {Chosen[]} chosen @param {string} folder */
+export async function upload(chosen, folder) {
+  if (!chosen.length) return;
+  if (credentials.link) {
+    // Such a link cannot create folders, so their names become part of the names of the files.
+    const files = chosen.filter(({ path }) => !isFolder(path));
+    await sendAll(files.map(({ path, file }) => ({ id: path.replaceAll("/", " - "), file, replace: false })));
+    return;
+  }
+  const all = chosen.map(({ path, file }) => ({ id: folder + path, file }));
+  const present = await whileLooking(() =>
+    entriesAround(
+      folder,
+      all.map(({ id }) => id),
+    ),
+  );
+  if (!present) return;
+  // This lets the user simply choose a folder again after an interruption.
+  const stored = new Map(present.map((entry) => [entry.id, entry]));
+  const wanted = all.filter(({ id, file }) => {
+    const entry = isFolder(id) ? undefined : stored.get(id);
+    return entry?.size !== file.size || entry.modified !== file.lastModified;
+  });
+  const ids = wanted.map(({ id }) => id);
+  const taken = new Taken(present, folder);
+  const choice = await askAboutClashes(taken, ids);
+  if (!choice) return;
+  const plan = taken.plan(ids, choice);
+  const uploads = wanted.flatMap(({ id, file }) => {
+    const step = plan.get(id);
+    const isNeeded = step && !(isFolder(id) && taken.ids.has(step.to));
+    return isNeeded ? [{ id: step.to, file, replace: step.replace }] : [];
+  });
+  await sendAll(uploads, all.length - wanted.length);
+}
+
+/** Names the uploads that an earlier visit has left. */
+export function remindOfUnfinished() {
+  const left = unfinished();
+  const [first] = left;
+  if (!first) return reminders.replaceChildren();
+  const others = left.length > 1 ? ` and ${counted(left.length - 1, "other file")}` : "";
+  const text = `The upload of ${quoted(first[1].id)}${others} is unfinished. To continue it, upload the same ${left.length > 1 ? "files" : "file"} to the same place.`;
+  const giveUp = button("Discard", async () => {
+    for (const [key] of left) await discard(key);
+    remindOfUnfinished();
+    changed();
+  });
+  return reminders.replaceChildren(box("card notice-bar", paragraph(text), giveUp));
+}
+
+/** @param {FileSystemEntry} entry @param {string} parent @param {Chosen[]} found */
+async function walk(entry, parent, found) {
+  const path = parent + entry.name;
+  if (entry.isFile) {
+    const fileEntry = /** @type {FileSystemFileEntry} */ (entry);
+    const file = await new Promise((resolve, reject) => {
+      fileEntry.file(resolve, () => reject(new Error(`${quoted(path)} cannot be read, so nothing was uploaded.`)));
+    });
+    found.push({ path, file });
+    return;
+  }
+  found.push({ path: `${path}/`, file: new File([], entry.name) });
+  const reader = /** @type {FileSystemDirectoryEntry} */ (entry).createReader();
   for (;;) {
     /** @type {FileSystemEntry[]} */
     const children = await new Promise((resolve, reject) => reader.readEntries(resolve, reject));
-    if (!children.length) return found.length ? found.flat() : [{ id: `${id}/`, content: new Blob() }];
-    for (const child of children) found.push(await walk(child, `${id}/`));
+    if (!children.length) return;
+    for (const child of children) await walk(child, `${path}/`, found);
   }
 }
 
 /** @param {DataTransfer} dropped @param {string} folder */
 export async function uploadDropped(dropped, folder) {
-  const found = [...dropped.items].map((item) => {
-    const [entry, content] = [item.webkitGetAsEntry(), item.getAsFile()];
-    return entry ? walk(entry, folder) : content ? [{ id: folder + content.name, content }] : [];
-  });
-  await upload((await Promise.all(found)).flat());
+  // The items can be read only until the first wait.
+  const items = [...dropped.items].map((item) => ({ entry: item.webkitGetAsEntry(), file: item.getAsFile() }));
+  /** @type {Chosen[]} */
+  const found = [];
+  for (const { entry, file } of items) {
+    if (entry) await walk(entry, "", found);
+    else if (file) found.push({ path: file.name, file });
+  }
+  await upload(found, folder);
+}
+
+/**
+ * Returns a hidden field for choosing files or a folder. Its `click` opens the dialog of the system.
+ * @param {() => string} target
+ * @param {boolean} webkitdirectory
+ */
+export function picker(target, webkitdirectory) {
+  const input = element("input", { type: "file", multiple: true, hidden: true, webkitdirectory });
+  input.onchange = () => {
+    const chosen = [...(input.files ?? [])].map((file) => ({ path: file.webkitRelativePath || file.name, file }));
+    input.value = "";
+    upload(chosen, target()).catch(report);
+  };
+  return input;
+}
+
+/** @param {HTMLInputElement} input */
+export function uploadButton(input) {
+  const control = button(icon("upload"), () => input.click(), "primary with-icon");
+  control.append("Upload files");
+  return control;
 }

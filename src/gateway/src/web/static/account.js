@@ -1,0 +1,153 @@
+// The user: signing in and out, rights and quota.
+
+import { credentials, post, read } from "./api.js";
+import { escaped, size } from "./format.js";
+import { childOf } from "./names.js";
+import { box, button, choose, copyable, dialog, element, errorLine, field, paragraph } from "./parts.js";
+
+const TOKEN = "token";
+const MAX_TOKEN_FILE = 100_000;
+
+export const account = {
+  name: "",
+  /** Starts of the ids that the user may read. @type {string[]} */
+  readable: [],
+  /** @type {string[]} */
+  writable: [],
+  /** In seconds; null if the coordinator is too old to say it. @type {number | null} */
+  keep_deleted: null,
+  /** @type {{prefix: string, quota: number, used: number, keep_deleted: number | null}[]} */
+  policies: [],
+  has_access_keys: false,
+  /** The time of the gateway minus that of this browser, in milliseconds. */
+  clockOffset: 0,
+};
+
+export async function loadAccount() {
+  const answer = await read("account");
+  Object.assign(account, answer, { clockOffset: answer.now * 1000 - Date.now() });
+  account.policies.sort((one, other) => other.prefix.length - one.prefix.length);
+}
+
+export const now = () => Date.now() + account.clockOffset;
+
+/** @param {string} id */
+export const canRead = (id) => account.readable.some((prefix) => id.startsWith(prefix));
+
+/** @param {string} id */
+export const canWrite = (id) => account.writable.some((prefix) => id.startsWith(prefix));
+
+/** Returns the topmost folder that is of any use to the user. */
+export function home() {
+  const [only, ...others] = account.readable;
+  return only !== undefined && !others.length ? only.slice(0, only.lastIndexOf("/") + 1) : "";
+}
+
+/** Returns the subfolders that lead to the user's own ones. They are offered even while they are empty. @param {string} folder */
+export function ownSubfolders(folder) {
+  const below = account.readable.filter((prefix) => prefix.startsWith(folder) && prefix.includes("/", folder.length));
+  return below.map((prefix) => ({ id: childOf(folder, prefix), size: 0, modified: 0 }));
+}
+
+/** Returns the seconds for which a deleted file can be restored; infinity if that is not known. @param {string} id */
+export function keptFor(id) {
+  const policy = account.policies.find(({ prefix, keep_deleted }) => keep_deleted !== null && id.startsWith(prefix));
+  return policy?.keep_deleted ?? account.keep_deleted ?? Infinity;
+}
+
+/** @param {string} folder */
+export function quotaMeter(folder) {
+  const policy = account.policies.find(({ prefix, quota }) => quota > 0 && folder.startsWith(prefix));
+  if (!policy) return "";
+  const meter = element("progress", { max: policy.quota, value: policy.used, ariaLabel: "Used space" });
+  meter.classList.toggle("full", policy.used > policy.quota * 0.9);
+  return box("quota", element("small", {}, `${size(policy.used)} of ${size(policy.quota)} used`), meter);
+}
+
+/** Finds the token in what people paste: the token, its file, or a link. @param {string} text */
+function tokenIn(text) {
+  const own = /zfs_[0-9a-f]{16}_[0-9a-f]{32}/.exec(text.replace(/[\s\0>]/g, ""));
+  const token = own?.[0] ?? text.trim();
+  return /^[\w.~+/=-]+$/.test(token) ? token : "";
+}
+
+/** Takes the token from the link that has opened the page, or else from an earlier sign-in. */
+export async function findToken() {
+  const known = localStorage.getItem(TOKEN) ?? "";
+  const fragment = new URLSearchParams(location.hash.slice(1));
+  const offered = fragment.get("token");
+  if (offered !== null) {
+    // It must not stay in the address, which people copy.
+    fragment.delete("token");
+    history.replaceState(null, "", `${location.pathname}#${fragment}`);
+    const token = tokenIn(offered) || "incomplete";
+    if (token === known || (await agreesToSwitch(known))) localStorage.setItem(TOKEN, token);
+  }
+  credentials.token = localStorage.getItem(TOKEN) ?? "";
+  addEventListener("storage", (event) => {
+    if (event.key === TOKEN || event.key === null) location.reload();
+  });
+}
+
+/** Otherwise a stranger's link could make the user upload into the stranger's folder. @param {string} known */
+async function agreesToSwitch(known) {
+  credentials.token = known;
+  const current = known && (await read("account").catch(() => undefined));
+  if (!current?.name) return true;
+  const text = `You are signed in as ${escaped(current.name)}. This link signs you in with another account.`;
+  return Boolean(await choose("Switch the account?", [paragraph(text)], ["Switch"]));
+}
+
+export function signOut() {
+  localStorage.clear();
+  location.assign(".");
+}
+
+/** @param {string} problem why the last token was refused */
+export function signInForm(problem) {
+  const error = errorLine();
+  error.textContent = problem;
+  /** @param {string} text */
+  const signIn = (text) => {
+    const token = tokenIn(text);
+    if (!token) {
+      error.textContent = "There is no token in this. A token starts with “zfs_”.";
+      return;
+    }
+    localStorage.setItem(TOKEN, token);
+    location.reload();
+  };
+  const input = element("input", { type: "password", required: true, autocomplete: "current-password" });
+  const picker = element("input", { type: "file", hidden: true });
+  picker.onchange = async () => signIn((await picker.files?.[0]?.slice(0, MAX_TOKEN_FILE).text()) ?? "");
+  const form = element(
+    "form",
+    { className: "card stack sign-in" },
+    element("h2", {}, "Sign in"),
+    paragraph("Open the link that the operator of this network has sent you, or paste your token here."),
+    error,
+    field("Token, or the text of its file", input),
+    box(
+      "buttons",
+      element("button", { className: "primary" }, "Sign in"),
+      button("Choose the token file", () => picker.click()),
+    ),
+    paragraph("This browser stays signed in until you sign out.", "note"),
+    picker,
+  );
+  form.onsubmit = (event) => {
+    event.preventDefault();
+    signIn(input.value);
+  };
+  return form;
+}
+
+export async function showAccessKey() {
+  const key = await post("access-key", {});
+  dialog(
+    "S3 key",
+    paragraph("Backup programs and other S3 clients sign in with this key. It has your rights, so keep it secret."),
+    field("Access key id", copyable("Access key id", key.access_key_id)),
+    field("Secret", copyable("Secret", key.secret_access_key)),
+  );
+}

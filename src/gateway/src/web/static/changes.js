@@ -1,0 +1,216 @@
+// Creates folders, and deletes, moves and renames files and folders.
+
+import { canWrite, home, keptFor, now, ownSubfolders } from "./account.js";
+import { allEntries, call, fileAddress, hasStatus, post, read, withContents } from "./api.js";
+import { amount, changeAll, whileLooking } from "./batches.js";
+import { askAboutClashes, entriesAround } from "./clashes.js";
+import { counted, escaped, size } from "./format.js";
+import { undoDeletion } from "./history.js";
+import { checkedName, filesIn, isFolder, nameOf, parentOf, quoted, Taken } from "./names.js";
+import {
+  ask,
+  box,
+  button,
+  changed,
+  choose,
+  closed,
+  dialog,
+  element,
+  field,
+  icon,
+  paragraph,
+  redraw,
+  report,
+  time,
+} from "./parts.js";
+
+/** @typedef {import("./api.js").Entry} Entry */
+
+/** Policies for single files are rare, so only this many files of a selection are compared. */
+const COMPARED_FILES = 20;
+
+/** @param {Entry[]} entries */
+const subject = (entries) =>
+  entries.length === 1 && entries[0] ? quoted(entries[0].id) : counted(entries.length, "item");
+
+/** @param {string} id */
+async function exists(id) {
+  const { items } = await read("folder", { prefix: id, exact: !isFolder(id), limit: 1 });
+  return items.length > 0;
+}
+
+/** Resolves to the id of the new folder, or to undefined. @param {string} parent */
+export function createFolder(parent) {
+  const input = element("input", { required: true });
+  return ask("New folder", [field("Name", input)], "Create", async () => {
+    const path = parent + checkedName(input.value);
+    if (await exists(path)) throw new Error("A file has this name. Choose another one.");
+    if (await exists(`${path}/`)) throw new Error("There is a folder with this name already.");
+    await call("PUT", fileAddress(`${path}/`));
+    changed();
+    return `${path}/`;
+  });
+}
+
+/** Returns a sentence if the user has shared any of these entries. @param {Entry[]} entries */
+async function noteOnLinks(entries) {
+  const ids = new Set(entries.map(({ id }) => id));
+  /** @type {{items: {id: string}[]}} */
+  const { items } = await read("links");
+  const ending = items.filter(({ id }) => ids.has(id)).length;
+  return ending ? `${counted(ending, "link")} that you have shared will stop working.` : "";
+}
+
+/** Resolves to true unless the user cancels. @param {Entry[]} selection */
+export async function remove(selection) {
+  const entries = await whileLooking(() => withContents(selection));
+  if (!entries) return false;
+  const files = filesIn(entries);
+  const bytes = files.reduce((sum, file) => sum + file.size, 0);
+  const seconds = entries.reduce((least, { id }) => Math.min(least, keptFor(id)), Infinity);
+  const them = files.length > 1 ? "them" : "it";
+  const sentences = [
+    files.length ? `This deletes ${counted(files.length, "file")} (${size(bytes)}).` : "There are no files in it.",
+    seconds > 0 && seconds < Infinity ? `You can restore ${them} until ${time(now() + seconds * 1000)}.` : "",
+    seconds === 0 ? "This cannot be undone." : "",
+    await noteOnLinks(entries),
+  ];
+  if (!(await choose(`Delete ${subject(selection)}?`, [paragraph(sentences.join(" "))], ["Delete"]))) return false;
+  /** @param {Entry} entry */
+  const deleteOne = ({ id }) =>
+    call("DELETE", fileAddress(id)).catch((error) => {
+      if (!hasStatus(error, 404)) throw error;
+    });
+  await changeAll(["Deleting", "Deleted"], entries, deleteOne, seconds > 0 ? undoDeletion : undefined);
+  return true;
+}
+
+/**
+ * Says what else a move would change: policies, links, and folders that become one.
+ * @param {Map<string, string>} newIds of the selection
+ * @param {Entry[]} entries
+ * @param {Taken} taken
+ */
+async function consequences(newIds, entries, taken) {
+  const sentences = new Set([await noteOnLinks(entries)]);
+  let files = 0;
+  for (const [id, to] of newIds) {
+    if (isFolder(to) && taken.ids.has(to))
+      sentences.add(`There is a folder ${quoted(to)} already. The two will be merged.`);
+    files += isFolder(id) ? 0 : 1;
+    if (!isFolder(id) && files > COMPARED_FILES) continue;
+    const { changes } = await read("policy-changes", { id, to });
+    for (const change of changes) sentences.add(`Other rules apply there: ${escaped(change)}.`);
+  }
+  return [...sentences].filter(Boolean);
+}
+
+/**
+ * Gives entries new ids in one folder. All questions come before the first change. Resolves to true unless the user cancels.
+ * @param {Entry[]} selection
+ * @param {string} folder
+ * @param {(id: string) => string} newIdOf
+ */
+async function relocate(selection, folder, newIdOf) {
+  // The results of a search can contain a folder together with its files.
+  const folders = selection.filter(({ id }) => isFolder(id));
+  const outermost = selection.filter(({ id }) => !folders.some((outer) => outer.id !== id && id.startsWith(outer.id)));
+  const moving = outermost.filter(({ id }) => newIdOf(id) !== id);
+  if (!moving.length) return false;
+  if (folders.some(({ id }) => folder.startsWith(id))) throw new Error("A folder cannot be moved into itself.");
+
+  const survey = await whileLooking(async () => {
+    /** @type {(Entry & {wanted: string})[]} */
+    const entries = [];
+    for (const top of moving) {
+      for (const entry of await withContents([top])) {
+        entries.push({ ...entry, wanted: newIdOf(top.id) + entry.id.slice(top.id.length) });
+      }
+    }
+    const wanted = entries.map((entry) => entry.wanted);
+    if (new Set(wanted).size < wanted.length) {
+      throw new Error("Some of these have the same name. Move them one after the other, or rename them first.");
+    }
+    const taken = new Taken(await entriesAround(folder, wanted), folder, new Set(entries.map(({ id }) => id)));
+    const newIds = new Map(moving.map(({ id }) => [id, newIdOf(id)]));
+    return { entries, wanted, taken, sentences: await consequences(newIds, entries, taken) };
+  });
+  if (!survey) return false;
+  const { entries, wanted, taken, sentences } = survey;
+  const warnings = sentences.map((sentence) => paragraph(sentence));
+  if (warnings.length && !(await choose(`Move ${amount(entries)}?`, warnings, ["Continue"]))) return false;
+  const choice = await askAboutClashes(taken, wanted);
+  if (!choice) return false;
+
+  const plan = taken.plan(wanted, choice);
+  const moves = entries.flatMap(({ id, wanted }) => {
+    const step = plan.get(wanted);
+    return step ? [{ id, ...step }] : [];
+  });
+  /** @param {typeof moves} done */
+  const moveBack = (done) =>
+    changeAll(["Moving back", "Moved back"], done, ({ id, to }) => post("move", { id: to, to: id }));
+  // Moving back would not bring back a replaced file, or the entry of a merged folder.
+  const isReversible = moves.every(({ to }) => !taken.ids.has(to));
+  await changeAll(["Moving", "Moved"], moves, (move) => post("move", move), isReversible ? moveBack : undefined);
+  return true;
+}
+
+/** @param {Entry[]} selection @param {string} folder */
+export const moveInto = (selection, folder) =>
+  relocate(selection, folder, (id) => folder + id.slice(parentOf(id).length));
+
+/** @param {Entry} entry */
+export async function rename(entry) {
+  const old = nameOf(entry.id);
+  const input = element("input", { value: old, required: true });
+  const asking = ask(`Rename ${quoted(entry.id)}`, [field("New name", input)], "Rename", () =>
+    checkedName(input.value),
+  );
+  const dot = isFolder(entry.id) ? -1 : old.lastIndexOf(".");
+  input.setSelectionRange(0, dot > 0 ? dot : old.length);
+  const name = await asking;
+  if (!name) return false;
+  const folder = parentOf(entry.id);
+  return relocate([entry], folder, () => folder + name + (isFolder(entry.id) ? "/" : ""));
+}
+
+/** Lets the user choose a folder, and moves the entries there. @param {Entry[]} selection @param {string} start */
+export async function move(selection, start) {
+  const moved = new Set(selection.map(({ id }) => id));
+  const list = box("menu folders");
+  const heading = element("h3", {});
+  const here = button("Move here", () => shown.close("move"), "primary");
+  const create = button("New folder", async () => open((await createFolder(target)) ?? target));
+  const shown = dialog(`Move ${subject(selection)}`, heading, list, box("buttons answers", create, here));
+  list.tabIndex = -1;
+  let target = start;
+
+  /** @param {string} folder @param {string} label */
+  const choice = (folder, label) => {
+    const control = button(
+      icon(folder.length < target.length ? "previous" : "folder"),
+      () => open(folder),
+      "with-icon",
+    );
+    control.append(label);
+    return control;
+  };
+  /** @param {string} folder */
+  const open = async (folder) => {
+    target = folder;
+    heading.textContent = `To ${quoted(folder)}`;
+    create.hidden = !canWrite(folder);
+    here.disabled = !canWrite(folder) || selection.every(({ id }) => parentOf(id) === folder);
+    redraw(list, paragraph("Loading…", "empty"));
+    const found = [...ownSubfolders(folder), ...(await allEntries({ folder }))].map(({ id }) => id);
+    if (target !== folder) return;
+    const subfolders = [...new Set(found)].filter((id) => isFolder(id) && id !== folder && !moved.has(id));
+    subfolders.sort(new Intl.Collator(undefined, { numeric: true }).compare);
+    const up = folder === home() ? "" : choice(parentOf(folder), `Up to ${quoted(parentOf(folder))}`);
+    const choices = subfolders.map((id) => choice(id, escaped(nameOf(id))));
+    list.replaceChildren(up, ...(choices.length ? choices : [paragraph("There are no folders in it.", "empty")]));
+  };
+  open(start).catch(report);
+  return (await closed(shown)) === "move" && moveInto(selection, target);
+}

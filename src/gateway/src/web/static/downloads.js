@@ -1,0 +1,62 @@
+// Has the browser save a file, or several as a ZIP archive.
+
+import { address, contentAddress, credentials, post } from "./api.js";
+import { isFolder } from "./names.js";
+import { element, report } from "./parts.js";
+
+/** @typedef {import("./api.js").Entry} Entry */
+
+/** The gateway takes a form of 4 MiB. */
+const MAX_FORM = 4_000_000;
+
+let frames = 0;
+
+/** @param {Entry} file */
+export async function downloadFile(file) {
+  element("a", { href: `${await contentAddress(file)}&download`, download: "" }).click();
+}
+
+/**
+ * @param {string} folder
+ * @param {string[]} names relative to the folder; without any, all of it
+ * @param {string} [at]
+ */
+export async function downloadArchive(folder, names, at) {
+  if (new URLSearchParams(names.map((name) => ["name", name])).toString().length > MAX_FORM) {
+    throw new Error("These are too many names for one download. Download the whole folder, or select fewer.");
+  }
+  let action = address("api/archive", { folder });
+  if (!credentials.link) {
+    const { path } = await post("archive-links", { folder });
+    action = `.${path}${at ? `&at=${encodeURIComponent(at)}` : ""}`;
+  }
+  // The browser itself streams the answer to a form to the disk. Only a refusal is loaded into the frame.
+  frames += 1;
+  const frame = element("iframe", { name: `download-${frames}`, hidden: true });
+  const inputs = names.map((value) => element("input", { type: "hidden", name: "name", value }));
+  const form = element("form", { action, method: "post", target: frame.name, hidden: true });
+  for (const input of inputs) form.append(input);
+  document.body.append(frame, form);
+  frame.onload = () => {
+    if (frame.contentDocument?.URL === "about:blank") return;
+    report(frame.contentDocument?.body.textContent || "The download did not start. Check your connection.");
+    frame.remove();
+  };
+  form.submit();
+  form.remove();
+}
+
+/**
+ * Saves one file as it is, and anything else as an archive.
+ * @param {Entry[]} entries
+ * @param {import("./place.js").Place} place where they are listed
+ * @param {boolean} [isAll] they are all entries of the place
+ */
+export function download(entries, { folder, at, search }, isAll = false) {
+  const [only, ...others] = entries;
+  if (only && !others.length && only.target === undefined) {
+    return isFolder(only.id) ? downloadArchive(only.id, [], at) : downloadFile(only);
+  }
+  const names = isAll && !search ? [] : entries.map(({ id }) => id.slice(folder.length));
+  return downloadArchive(folder, names, at);
+}

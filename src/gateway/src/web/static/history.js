@@ -1,0 +1,213 @@
+// The past: deleted files, earlier versions of a file, and a folder as it was.
+
+import { canWrite, now } from "./account.js";
+import { allEntries, pages, post, read, withContents } from "./api.js";
+import { amount, changeAll, whileLooking } from "./batches.js";
+import { downloadFile } from "./downloads.js";
+import { count, escaped, size } from "./format.js";
+import { childOf, isFolder, nameOf, parentOf, quoted } from "./names.js";
+import {
+  ask,
+  box,
+  button,
+  buttons,
+  choose,
+  dialog,
+  element,
+  exactTime,
+  field,
+  icon,
+  notify,
+  paragraph,
+  time,
+} from "./parts.js";
+import { goTo } from "./place.js";
+
+/** @typedef {import("./api.js").Entry} Entry */
+/** @typedef {Entry & {version: string, endedAt: number, expiresAt: number, isMoved: boolean}} Version */
+
+const MAX_ROWS = 200;
+
+/** @type {[string, number][]} */
+const AGES_IN_MINUTES = [
+  ["10 minutes ago", 10],
+  ["1 hour ago", 60],
+  ["Yesterday", 24 * 60],
+  ["A week ago", 7 * 24 * 60],
+];
+
+/**
+ * Yields the versions that are kept of the files whose ids start with a text.
+ * @param {string} prefix
+ * @returns {AsyncGenerator<Version>}
+ */
+async function* versionsBelow(prefix) {
+  for await (const page of pages("deleted-files", { prefix, limit: 1000 })) {
+    for (const { file, version, deleted_at, expires_at, is_moved } of page.items) {
+      yield {
+        id: file.file_id,
+        size: file.file_size,
+        modified: file.written_at * 1000,
+        version,
+        endedAt: deleted_at * 1000,
+        expiresAt: expires_at * 1000,
+        isMoved: is_moved,
+      };
+    }
+  }
+}
+
+/** Returns the last version of each entry, unless that was moved away. @param {string} prefix */
+async function lastVersions(prefix) {
+  /** @type {Map<string, Version>} */
+  const last = new Map();
+  for await (const version of versionsBelow(prefix)) {
+    if (version.version > (last.get(version.id)?.version ?? "")) last.set(version.id, version);
+  }
+  return [...last.values()].filter(({ isMoved }) => !isMoved);
+}
+
+/** @param {Entry[]} versions @param {boolean} replace */
+function restore(versions, replace) {
+  /** @param {Entry} entry */
+  const restoreOne = ({ id, version }) => post("copy", { id, version, to: id, replace: replace || isFolder(id) });
+  return changeAll(["Restoring", "Restored"], versions, restoreOne);
+}
+
+/** @param {Entry[]} deleted */
+export async function undoDeletion(deleted) {
+  const ids = new Set(deleted.map(({ id }) => id));
+  let prefix = deleted[0]?.id ?? "";
+  for (const id of ids) while (!id.startsWith(prefix)) prefix = parentOf(prefix);
+  const found = await whileLooking(() => lastVersions(prefix));
+  if (!found) return;
+  const versions = found.filter(({ id }) => ids.has(id));
+  if (versions.length < ids.size) {
+    const text = `Only ${amount(versions)} of the ${amount(deleted)} can still be restored.`;
+    if (!versions.length) throw new Error("It is too late: the deleted files are not kept any more.");
+    if (!(await choose("Restore the rest?", [paragraph(text)], ["Restore"]))) return;
+  }
+  await restore(versions, false);
+}
+
+/** Lists what was deleted from a folder. A subfolder is one row, however many files it had. @param {string} folder */
+export async function showDeleted(folder) {
+  const deleted = await whileLooking(async () => {
+    const versions = await lastVersions(folder);
+    const present = versions.length ? await allEntries({ folder, deep: true }) : [];
+    const ids = new Set(present.map(({ id }) => id));
+    return versions.filter(({ id }) => !ids.has(id)).sort((one, other) => other.endedAt - one.endedAt);
+  });
+  if (!deleted) return;
+  /** @type {Map<string, Version[]>} */
+  const groups = new Map();
+  for (const version of deleted.filter(({ id }) => id !== folder)) {
+    const child = childOf(folder, version.id);
+    const group = groups.get(child) ?? [];
+    group.push(version);
+    groups.set(child, group);
+  }
+  /** @param {string} label @param {Version[]} versions */
+  const restoreButton = (label, versions) =>
+    button(label, () => {
+      shown.close();
+      return restore(versions, false);
+    });
+  const rows = [...groups].slice(0, MAX_ROWS).map(([id, versions]) => {
+    const content = isFolder(id) ? amount(versions) : size(versions[0]?.size);
+    const until = versions.reduce((least, { expiresAt }) => Math.min(least, expiresAt), Infinity);
+    const facts = `${content} · deleted ${time(versions[0]?.endedAt ?? 0)} · kept until ${time(until)}`;
+    const action = restoreButton("Restore", versions);
+    action.ariaLabel = `Restore ${escaped(nameOf(id))}`;
+    const text = box("", paragraph(escaped(nameOf(id))), element("small", {}, facts));
+    return element("li", {}, icon(isFolder(id) ? "folder" : "file"), text, canWrite(id) ? action : "");
+  });
+  const shown = dialog(
+    `Deleted from ${quoted(folder)}`,
+    rows.length
+      ? element("ul", { className: "items" }, ...rows)
+      : paragraph("No deleted files are kept here.", "empty"),
+    groups.size > MAX_ROWS ? paragraph(`${count(groups.size - MAX_ROWS)} older ones are not listed.`, "note") : "",
+    groups.size > 1 && canWrite(folder)
+      ? box("buttons answers", restoreButton(`Restore all ${amount(deleted)}`, deleted))
+      : "",
+  );
+}
+
+/** Shows the health of a file, and its earlier versions. @param {Entry} file */
+export async function showVersions(file) {
+  const versions = [];
+  for await (const version of versionsBelow(file.id)) {
+    // Longer ids come after all versions of this one.
+    if (version.id !== file.id) break;
+    versions.unshift(version);
+  }
+  const rows = versions.slice(0, MAX_ROWS).map((version) => {
+    const facts = `${size(version.size)} · kept until ${time(version.expiresAt)}`;
+    const bringBack = () => {
+      for (const open of document.querySelectorAll("dialog")) open.close();
+      return restore([version], true);
+    };
+    const actions = buttons(
+      button("Download", () => downloadFile(version)),
+      canWrite(file.id) ? button("Restore", bringBack) : "",
+    );
+    return element(
+      "li",
+      {},
+      box("", paragraph(`Until ${exactTime(version.endedAt)}`), element("small", {}, facts)),
+      actions,
+    );
+  });
+  const health = paragraph("Checking…");
+  dialog(
+    escaped(nameOf(file.id)),
+    element("h3", {}, "Earlier versions"),
+    rows.length ? element("ul", { className: "items" }, ...rows) : paragraph("None are kept.", "empty"),
+    element("h3", {}, "Health"),
+    health,
+  );
+  health.textContent = escaped((await read("why", { id: file.id })).summary);
+}
+
+/** Returns a time as a field for dates needs it. @param {number} milliseconds */
+function localText(milliseconds) {
+  const offset = new Date(milliseconds).getTimezoneOffset() * 60_000;
+  return new Date(milliseconds - offset).toISOString().slice(0, 19);
+}
+
+/** Asks for a moment, and goes there. @param {import("./place.js").Place} place */
+export async function chooseMoment({ folder, at }) {
+  const input = element("input", { type: "datetime-local", step: "1", required: true });
+  input.value = localText(Date.parse(at ?? "") || now() - 60_000);
+  const shortcuts = AGES_IN_MINUTES.map(([label, minutes]) =>
+    button(label, () => {
+      input.value = localText(now() - minutes * 60_000);
+      input.form?.requestSubmit();
+    }),
+  );
+  const moment = await ask(
+    "Show this folder as it was",
+    [field("Date and time", input), buttons(...shortcuts)],
+    "Show",
+    () => {
+      const chosen = new Date(input.value);
+      if (chosen.getTime() > now() + 1_000) throw new Error("This moment is in the future.");
+      return chosen.toISOString();
+    },
+  );
+  if (moment) goTo({ folder, at: moment });
+}
+
+/** Makes files and folders what they were at a moment. @param {Entry[]} selection @param {string} at */
+export async function restoreMoment(selection, at) {
+  const entries = await whileLooking(() => withContents(selection, at));
+  if (!entries) return;
+  const different = entries.filter(({ version }) => version);
+  if (!different.length) {
+    notify("Nothing needs to be restored: these files have not changed since then.");
+    return;
+  }
+  const text = `This brings back what was deleted, moved or changed since ${exactTime(Date.parse(at))}. Files that were added later stay, and a file that is replaced becomes an earlier version.`;
+  if (await choose(`Restore ${amount(different)}?`, [paragraph(text)], ["Restore"])) await restore(different, true);
+}

@@ -1,0 +1,117 @@
+// Ids of files and folders, and what to do if a new one is taken.
+
+import { escaped } from "./format.js";
+
+/** @typedef {import("./api.js").Entry} Entry */
+/** @typedef {"keep both" | "replace" | "skip"} Choice */
+
+/** @param {string} id */
+export const isFolder = (id) => id === "" || id.endsWith("/");
+
+/** Returns the id of the folder that an entry is in. @param {string} id */
+export const parentOf = (id) => id.slice(0, id.slice(0, -1).lastIndexOf("/") + 1);
+
+/** Returns the last name in an id, without the slash of a folder. @param {string} id */
+export const nameOf = (id) => id.slice(parentOf(id).length).replace(/\/$/, "");
+
+/** Returns the entry of `folder` that is, or contains, an id. @param {string} folder @param {string} id */
+export const childOf = (folder, id) => id.slice(0, id.indexOf("/", folder.length) + 1 || id.length);
+
+/** Returns a name for use within a sentence. @param {string} id */
+export const quoted = (id) => `“${escaped(nameOf(id)) || "All files"}”`;
+
+/** @param {Entry[]} entries */
+export const filesIn = (entries) => entries.filter(({ id }) => !isFolder(id));
+
+/** Checks a name that the user has typed. @param {string} text */
+export function checkedName(text) {
+  const name = text.trim();
+  if (name.includes("/")) throw new Error("A name cannot contain a slash. To put something into a folder, move it.");
+  if (["", ".", ".."].includes(name)) throw new Error("A name cannot be empty, “.” or “..”.");
+  return name;
+}
+
+/** Yields the folders on the way to an id, and then the id. @param {string} id */
+function* stepsTo(id) {
+  for (let step = ""; step !== id; ) {
+    step = childOf(step, id);
+    yield step;
+  }
+}
+
+/** Returns the id that a folder with the name of this file would have, or the other way round. @param {string} id */
+const twinOf = (id) => (isFolder(id) ? id.slice(0, -1) : `${id}/`);
+
+/** @param {string} id @param {number} number */
+function numbered(id, number) {
+  if (isFolder(id)) return `${id.slice(0, -1)} (${number})/`;
+  const dot = id.lastIndexOf(".");
+  const end = dot > parentOf(id).length ? dot : id.length;
+  return `${id.slice(0, end)} (${number})${id.slice(end)}`;
+}
+
+/** The ids that are in use where new entries are to go. */
+export class Taken {
+  /**
+   * @param {Entry[]} entries
+   * @param {string} folder all new entries are below it
+   * @param {Set<string>} [kept] files that must not be replaced, whatever the user chooses
+   */
+  constructor(entries, folder, kept = new Set()) {
+    this.folder = folder;
+    this.kept = kept;
+    this.ids = new Set(entries.flatMap(({ id }) => [...stepsTo(id)]));
+  }
+
+  /** Returns the steps to an id that lie below the folder. @param {string} id */
+  stepsBelow(id) {
+    return [...stepsTo(id)].filter((step) => step.length > this.folder.length);
+  }
+
+  /** Returns the files and folders on the way to these ids that cannot simply be created. @param {string[]} ids */
+  clashes(ids) {
+    const steps = new Set(ids.flatMap((id) => this.stepsBelow(id)));
+    return [...steps].filter((step) => this.ids.has(twinOf(step)) || (!isFolder(step) && this.ids.has(step)));
+  }
+
+  /** Only a file can replace a file. @param {string} id */
+  isReplaceable(id) {
+    return !isFolder(id) && this.ids.has(id) && !this.kept.has(id);
+  }
+
+  /**
+   * Decides where each new entry goes. Skipped ones are left out.
+   * @param {string[]} ids
+   * @param {Choice} choice
+   * @returns {Map<string, {to: string, replace: boolean}>}
+   */
+  plan(ids, choice) {
+    const clashes = new Set(this.clashes(ids));
+    const used = new Set([...this.ids, ...ids.flatMap((id) => this.stepsBelow(id))]);
+    /** @type {Map<string, string>} */
+    const newNames = new Map();
+    const plan = new Map();
+    for (const id of ids) {
+      const clash = this.stepsBelow(id).find((step) => clashes.has(step));
+      if (clash === undefined || (choice === "replace" && this.isReplaceable(clash))) {
+        plan.set(id, { to: id, replace: clash !== undefined });
+      } else if (choice !== "skip") {
+        const newName = newNames.get(clash) ?? freeName(clash, used);
+        newNames.set(clash, newName);
+        plan.set(id, { to: newName + id.slice(clash.length), replace: false });
+      }
+    }
+    return plan;
+  }
+}
+
+/** Finds a numbered name, and marks it as used. @param {string} id @param {Set<string>} used */
+function freeName(id, used) {
+  for (let number = 2; ; number += 1) {
+    const candidate = numbered(id, number);
+    if (!used.has(candidate) && !used.has(twinOf(candidate))) {
+      used.add(candidate);
+      return candidate;
+    }
+  }
+}
