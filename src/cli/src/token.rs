@@ -46,6 +46,12 @@ pub(crate) enum TokenAction {
         #[arg(long, value_name = "DURATION", value_parser = values::token_validity)]
         valid_for: Option<Duration>,
     },
+    /// Print a link that signs you in to the status page as an operator
+    SignIn {
+        /// Time after which the sign-in ends
+        #[arg(long, value_name = "DURATION", default_value = "12h", value_parser = values::token_validity)]
+        valid_for: Duration,
+    },
     /// List tokens, without their secret parts, and revoked certificates
     List(ListArgs),
     /// Revoke a token
@@ -87,6 +93,7 @@ impl TokenAction {
                 let render = |created: CreatedToken| display::text(&created.token) + "\n";
                 session.show(api.create_token(&request), render).await
             }
+            Self::SignIn { valid_for } => sign_in(valid_for, session).await,
             Self::List(args) => list::print(session, api.tokens(), args, |tokens| render(&tokens)).await,
             Self::Revoke { id, write } => {
                 let render = |revoked: Success| display::outcome(revoked.message, || "revoked".to_owned());
@@ -95,6 +102,37 @@ impl TokenAction {
             }
         }
     }
+}
+
+/// The token is in the fragment of the link, which browsers send to no server.
+async fn sign_in(valid_for: Duration, session: &mut Session<'_>) -> Result<(), CliError> {
+    let api = session.api();
+    let caller = session.send(api.caller()).await?.read()?;
+    let owner = if caller.name.is_empty() {
+        "operator"
+    } else {
+        &caller.name
+    };
+    let request = CreateTokenRequest {
+        name: format!("{owner} in a browser"),
+        role: Role::Operator.as_str().to_owned(),
+        valid_for: Some(format!("{}s", valid_for.as_secs())),
+        ..CreateTokenRequest::default()
+    };
+    let response = session.send(api.create_token(&request)).await?;
+    let endpoint = response.url().to_owned();
+    let created = response.read()?;
+    let link = |page: &str| format!("{}/#token={}", page.trim_end_matches('/'), created.token);
+    session.output.text(&(display::text(&link(&endpoint)) + "\n"))?;
+    if !caller.file_manager_url.is_empty() {
+        let note = format!("for the file manager: {}", link(&caller.file_manager_url));
+        session.output.note(&display::escaped(&note));
+    }
+    session.output.note(&format!(
+        "anyone who has the link is an operator until it expires; `coordinator token revoke {}` ends it sooner",
+        display::text(&created.id)
+    ));
+    Ok(())
 }
 
 fn render(tokens: &[TokenRecord]) -> String {

@@ -103,6 +103,31 @@ export const maintenance = (id) => ({
   },
 });
 
+/** What a revocation means, by the role of the token. @type {Record<string, string>} */
+const REVOCATIONS = {
+  invitation: "No further node can join with it. Nodes that have joined stay.",
+  "joined node":
+    "The node is cut off at once, and repair replaces its copies. To keep them until then, drain it first.",
+  node: "The node is cut off at once, and repair replaces its copies. To keep them until then, drain it first.",
+};
+
+/** @param {import("./types.d.ts").TokenRecord} token @returns {Action} */
+export const revoke = ({ id, name, role, node_id }) => ({
+  title: role === "invitation" ? "Revoke this invitation?" : `Revoke the access of ${name}?`,
+  button: "Revoke",
+  effects: [
+    REVOCATIONS[role] ??
+      "This sign-in ends within seconds, and so do the links and the S3 key that were made with it. The files stay.",
+    "This cannot be undone.",
+  ],
+  command: `coordinator token revoke ${quoted(id)}`,
+  typed: role === "invitation" ? undefined : (node_id ?? undefined),
+  hasKey: true,
+  isIdempotent: true,
+  write: () => ({ method: "DELETE", path: ["tokens", id] }),
+  done: () => "revoked",
+});
+
 /** @type {(path: string[], command: string, done: string) => Omit<Action, "title" | "button" | "effects">} */
 const ofCluster = (path, command, done) => ({
   command: `coordinator ${command}`,

@@ -76,6 +76,16 @@ export function readWithTime(segments, query) {
 }
 
 /**
+ * Like `read`, from a state that includes all acknowledged changes.
+ * @param {string[]} segments
+ * @param {Record<string, string | number | undefined>} [query]
+ * @returns {Promise<any>}
+ */
+export async function readNewest(segments, query) {
+  return (await send(address(segments, query), { headers: credentials() }, READ_TIMEOUT)).body;
+}
+
+/**
  * Reads the name and version of the program. Needs no permission.
  * @returns {Promise<{version: string}>}
  */

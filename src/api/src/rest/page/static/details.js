@@ -1,6 +1,6 @@
 // What the details panel shows: the part of the address after `#`, such as `#/node/ID`.
 
-import { ApiError, read } from "./api.js";
+import { ApiError, read, readNewest } from "./api.js";
 import { update } from "./state.js";
 
 /** Interval at which the panel is updated, in milliseconds. */
@@ -34,6 +34,8 @@ export const details = {
   matches: undefined,
   /** @type {FileList | undefined} */
   files: undefined,
+  /** @type {{tokens: import("./types.d.ts").TokenRecord[], policies: import("./types.d.ts").FilePolicy[]} | undefined} */
+  settings: undefined,
   isChecking: false,
   error: "",
 };
@@ -51,7 +53,7 @@ export function open() {
   }
   const subject = kind && id ? { kind, id } : undefined;
   const empty = { why: undefined, node: undefined, drain: undefined, file: undefined, matches: undefined, error: "" };
-  Object.assign(details, { subject, ...empty, files: undefined, isChecking: false });
+  Object.assign(details, { subject, ...empty, files: undefined, settings: undefined, isChecking: false });
   update();
   reload();
 }
@@ -84,7 +86,8 @@ export async function readMore() {
   if (details.subject !== subject) return;
   Object.assign(details, { error: "", isChecking: false }, result);
   update();
-  if (subject.kind !== "search" && subject.kind !== "files") {
+  // Each list of the tokens is a line in the audit log.
+  if (!["search", "files", "settings"].includes(subject.kind)) {
     clearTimeout(timer);
     timer = window.setTimeout(() => !document.hidden && reload(), INTERVAL);
   }
@@ -93,6 +96,7 @@ export async function readMore() {
 /** @param {Subject} subject @returns {Promise<Partial<typeof details>>} */
 async function load({ kind, id }) {
   if (kind === "search") return { matches: await search(id) };
+  if (kind === "settings") return { settings: await settings(id) };
   if (kind === "files") return { files: await checkFiles(id) };
   if (kind === "file") return { file: await file(id), why: await read(["why", kind, id]).catch(() => undefined) };
   if (kind !== "node") return { why: await read(["why", kind, id]) };
@@ -120,6 +124,19 @@ async function checkFiles(health) {
     if (!next || details.subject !== subject) break;
   }
   return { found, checked, next };
+}
+
+/** @param {string} topic `people` or `policies` */
+async function settings(topic) {
+  const tokens = [];
+  let next = "";
+  while (topic === "people") {
+    const page = await readNewest(["tokens"], { page_token: next });
+    tokens.push(...page.items);
+    next = page.next_page_token;
+    if (!next) break;
+  }
+  return { tokens, policies: (await readNewest(["policies"])).items };
 }
 
 /** @param {string} id */

@@ -8,7 +8,7 @@ import { onDraw, update } from "./state.js";
 import { panel } from "./views/details.js";
 import { setWidth } from "./views/node_map.js";
 import { page } from "./views/page.js";
-import { showIfNeeded } from "./views/sign_in.js";
+import { showIfNeeded, signInWithLink } from "./views/sign_in.js";
 
 const root = /** @type {HTMLElement} */ (document.getElementById("page"));
 const dialog = /** @type {HTMLDialogElement} */ (document.getElementById("details"));
@@ -32,7 +32,7 @@ async function follow() {
 }
 
 document.addEventListener("visibilitychange", follow);
-window.addEventListener("hashchange", open);
+window.addEventListener("hashchange", () => (signInWithLink() ? location.reload() : open()));
 window.addEventListener("changed", reload);
 window.addEventListener("signed-in", follow);
 dialog.addEventListener("close", close);
@@ -51,5 +51,6 @@ new ResizeObserver(() => {
   if (column && setWidth(column.clientWidth)) update();
 }).observe(root);
 
+signInWithLink();
 open();
 follow();

@@ -1,7 +1,7 @@
 // Reads the state of the cluster again and again, as rarely as possible: only while the page is visible, and more rarely
 // if responses take long.
 
-import { ApiError, read, readVersion, readWithTime } from "./api.js";
+import { ApiError, read, readNewest, readVersion, readWithTime } from "./api.js";
 import { state, update } from "./state.js";
 
 /** Maximum number of nodes that are listed. */
@@ -21,6 +21,7 @@ const MAX_PAUSE = 20_000;
 /** @type {Record<string, {interval: number, load: () => Promise<void>}>} */
 const PARTS = {
   cluster: { interval: 2_000, load: loadCluster },
+  caller: { interval: 300_000, load: async () => update({ caller: await readNewest(["caller"]) }) },
   nodes: { interval: 15_000, load: loadNodes },
   stats: { interval: 5_000, load: loadStats },
   repair: { interval: 5_000, load: loadRepair },

@@ -13,6 +13,8 @@ export const OLD = 45_000;
 
 export const state = {
   version: "",
+  /** @type {import("./types.d.ts").CallerRecord | undefined} */
+  caller: undefined,
   /** @type {Cluster | undefined} */
   cluster: undefined,
   /** @type {import("./types.d.ts").NetworkStatsResponse | undefined} */

@@ -9,6 +9,8 @@ import { state } from "../state.js";
 import { eventRow } from "./events.js";
 import { nodeState } from "./nodes.js";
 import { actionButton, badge, detailsLink, facts, readOnlyNote, withCode } from "./parts.js";
+import { people } from "./people.js";
+import { policies } from "./policies.js";
 import { drainProgress } from "./repair.js";
 
 /** Maximum number of chunks of a file that are listed. */
@@ -22,20 +24,24 @@ const TITLES = {
   files: "Files by health",
   task: "Task",
   search: "Search",
+  settings: "Settings",
 };
 
 export function panel() {
-  const { subject, why, file, files, matches, error } = details;
+  const { subject, why, file, files, matches, settings, error } = details;
   if (!subject) return html``;
-  const isLoading = !why && !file && !files && !matches && !error;
+  const isLoading = !why && !file && !files && !matches && !settings && !error;
+  const isSettings = subject.kind === "settings";
+  const isPeople = subject.id === "people";
   return html`<article>
     <header>
       <p>${TITLES[subject.kind] ?? subject.kind}</p>
-      <h2 id="details-title" class="id" tabindex="-1">${escaped(subject.id)}</h2>
+      <h2 id="details-title" class=${isSettings ? "" : "id"} tabindex="-1">${isSettings ? (isPeople ? "People" : "Policies") : escaped(subject.id)}</h2>
       <button type="button" class="close" aria-label="Close" @click=${close}>✕</button>
     </header>
     <div role="status">${isLoading ? html`<p class="empty">Loading…</p>` : nothing}</div>
     ${error ? html`<p class="error" role="alert">${error}</p>` : nothing}
+    ${settings ? (isPeople ? people(settings.tokens, settings.policies) : policies(settings.policies)) : nothing}
     ${matches ? results(matches) : nothing}
     ${files ? fileList(subject.id, files) : nothing}
     ${why ? html`<p class="summary">${withCode(escaped(why.summary))}</p>` : nothing}

@@ -36,12 +36,22 @@ function header() {
   return html`<header class="top">
     <a class="skip" href="#content">Skip to the content</a>
     <h1><img src="page/icon.svg" alt="" width="22" height="22" />ZephyrFS</h1>
+    ${navigation()}
     <form role="search" @submit=${search}>
       <input id="search" type="search" name="text" aria-label="Find a node, file, chunk or task by id" autocomplete="off"
         placeholder="Find a node, file, chunk or task" spellcheck="false" />
     </form>
     ${token.get() ? html`<button type="button" @click=${signOut}>Sign out</button>` : nothing}
   </header>`;
+}
+
+function navigation() {
+  const { caller, denied } = state;
+  if (!caller || denied) return nothing;
+  return html`<nav aria-label="Other pages">
+    ${caller.file_manager_url ? html`<a href=${caller.file_manager_url}>File manager</a>` : nothing}
+    ${caller.is_operator ? html`<a href="#/settings/people">People</a><a href="#/settings/policies">Policies</a>` : nothing}
+  </nav>`;
 }
 
 /** The problems, or why they are not known. */

@@ -31,6 +31,15 @@ function signIn(event) {
   window.dispatchEvent(new Event("signed-in"));
 }
 
+/** Takes the token from a link of `coordinator token sign-in`, and removes it from the address. Returns true if there was one. */
+export function signInWithLink() {
+  const offered = /^#token=(\w+)/.exec(location.hash)?.[1];
+  if (!offered) return false;
+  token.set(offered);
+  history.replaceState(null, "", location.pathname + location.search);
+  return true;
+}
+
 /** Forgets the token, and everything that was read with it. */
 export function signOut() {
   token.remove();
@@ -41,7 +50,8 @@ function form() {
   return html`<form class="form" @submit=${signIn}>
     <h2 id="sign-in-title">Sign in</h2>
     <p>This cluster needs a token or a client certificate. An operator creates tokens with
-      <code>coordinator token create NAME --role viewer</code>.</p>
+      <code>coordinator token create NAME --role viewer</code>, and gets a link for signing in with
+      <code>coordinator token sign-in</code>.</p>
     <label>Token <input type="password" name="token" autocomplete="off" required autofocus /></label>
     <div role="alert">${token.get() ? html`<p class="error">${state.denied}</p>` : nothing}</div>
     <p class="note">Only this tab keeps the token, until you close it.</p>

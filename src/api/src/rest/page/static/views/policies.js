@@ -1,0 +1,155 @@
+// The policies of folders. Each change shows its effect before it is made.
+
+import { change } from "../api.js";
+import { counted, escaped, moment, size } from "../format.js";
+import { html } from "../lit-html-3.3.3/lit-html.js";
+import { formButton, InvalidInput, parseFolder, parseSize } from "./form.js";
+
+/**
+ * @typedef {import("../types.d.ts").FilePolicy} Policy
+ * @typedef {import("./form.js").Step} Step
+ * @typedef {Partial<Policy>} Settings
+ */
+
+const INHERITED = "As in the folder above";
+
+/** @type {Record<string, string>} */
+const PUBLIC = {
+  "": INHERITED,
+  off: "No",
+  on: "Yes, except encrypted files",
+  "including-encrypted": "Yes, even encrypted files",
+};
+
+/** A request with these values clears all settings. */
+const UNSET = { quota: 0, copies: 0, keep_deleted: "", expire_after: "", encryption: "", public: "" };
+
+/** @param {string} prefix */
+const titleOf = (prefix) => (["", "/"].includes(prefix) ? "all files" : escaped(prefix));
+
+/** @param {Settings} policy */
+function summary({ quota, used_bytes, copies, keep_deleted, expire_after, encryption, public: access }) {
+  const parts = [
+    quota && (used_bytes === undefined ? `quota ${size(quota)}` : `${size(used_bytes)} of ${size(quota)} used`),
+    copies && counted(copies, "copy", "copies"),
+    keep_deleted && `deleted files kept for ${keep_deleted}`,
+    expire_after && `files deleted after ${expire_after}`,
+    encryption && `encryption ${encryption}`,
+    access && (access === "off" ? "not public" : "public"),
+  ];
+  return parts.filter(Boolean).join(", ");
+}
+
+/** @param {import("../types.d.ts").PolicyEffect} effect @param {Settings} changes */
+function consequences(effect, changes) {
+  const until = moment(effect.ends_at);
+  return [
+    effect.bytes_to_copy && `Repair will copy ${size(effect.bytes_to_copy)}.`,
+    effect.bytes_to_delete && `Nodes will delete copies of ${size(effect.bytes_to_delete)}.`,
+    effect.expiring_files && `${counted(effect.expiring_files, "deleted version")} will be gone for good by ${until}.`,
+    effect.expiring_current_files && `${counted(effect.expiring_current_files, "file")} will be deleted by ${until}.`,
+    changes.expire_after && `From now on, each file is deleted ${changes.expire_after} after its last write.`,
+    !effect.is_complete && "Not all files could be counted, so the real numbers are higher.",
+    changes.public && changes.public !== "off" && "Everybody will be able to read these files, without signing in.",
+    changes.public === "" && "The folder above will decide whether these files are public.",
+  ].filter(Boolean);
+}
+
+/** Tries a change, and asks whether to make it. @param {string} prefix @param {Settings} changes @returns {Promise<Step>} */
+async function confirm(prefix, changes) {
+  /** @param {boolean} dry_run */
+  const send = (dry_run) => change({ method: "POST", path: ["policies"], body: { ...changes, prefix, dry_run } });
+  const { policy, effect } = await send(true);
+  const sentences = consequences(effect, changes);
+  if (policy?.quota && policy.used_bytes > policy.quota)
+    sentences.push("The folder is larger than its quota. Its files stay, but it cannot grow.");
+  return {
+    title: `${policy ? "Change" : "Remove"} the policy for ${titleOf(prefix)}?`,
+    content: html`<p>${policy ? `Afterwards: ${summary({ ...policy, used_bytes: undefined })}.` : "The settings of the folder above will apply."}</p>
+      <ul>${(sentences.length ? sentences : ["No file or copy changes now."]).map((sentence) => html`<li>${sentence}</li>`)}</ul>`,
+    button: "Apply",
+    send: async () => {
+      await send(false);
+      return undefined;
+    },
+  };
+}
+
+/** Returns the settings that differ. So an untouched field keeps its exact value, and a colleague's change. @param {Settings} wanted @param {Settings} old */
+function differences(wanted, old) {
+  const before = /** @type {Record<string, unknown>} */ (old);
+  return Object.fromEntries(Object.entries(wanted).filter(([name, value]) => value !== before[name]));
+}
+
+/** @param {Policy} [policy] @returns {Step} */
+function edit(policy) {
+  const old = policy ?? UNSET;
+  const quota = old.quota ? size(old.quota) : "";
+  const folder = {
+    name: "folder",
+    label: "Folder",
+    hint: "Such as family/photos, or / for all files.",
+    isRequired: true,
+  };
+  return {
+    title: policy ? `Policy for ${titleOf(policy.prefix)}` : "Add a policy",
+    content: html`<p class="note">For an empty field, the setting of the folder above applies, or else the default.</p>`,
+    button: "Show the effect",
+    fields: [
+      ...(policy ? [] : [folder]),
+      { name: "quota", label: "Quota", value: quota, hint: "Such as 10 GiB." },
+      { name: "copies", label: "Copies", value: old.copies ? String(old.copies) : "" },
+      { name: "keep_deleted", label: "Keep deleted files for", value: old.keep_deleted, hint: "Such as 30d or 12h." },
+      {
+        name: "expire_after",
+        label: "Delete files after",
+        value: old.expire_after,
+        hint: "Such as 90d, counted from their last write.",
+      },
+      {
+        name: "encryption",
+        label: "Encryption",
+        value: old.encryption,
+        options: { "": INHERITED, optional: "Optional", required: "Required" },
+      },
+      { name: "public", label: "Public", value: old.public, options: PUBLIC },
+    ],
+    send: (value) => {
+      if (!/^([1-9]\d?)?$/.test(value("copies")))
+        throw new InvalidInput("The number of copies must be a whole number, such as 3.");
+      const wanted = {
+        quota: value("quota") === quota ? old.quota : parseSize(value("quota")),
+        copies: Number(value("copies")),
+        keep_deleted: value("keep_deleted"),
+        expire_after: value("expire_after"),
+        encryption: value("encryption"),
+        public: value("public"),
+      };
+      const changes = differences(wanted, old);
+      if (!Object.keys(changes).length) throw new InvalidInput("Change at least one setting.");
+      return confirm(policy?.prefix ?? (value("folder") === "/" ? "/" : parseFolder(value("folder"))), changes);
+    },
+  };
+}
+
+/** @param {Policy} policy @returns {Step} */
+const removal = (policy) => ({
+  title: `Remove the policy for ${titleOf(policy.prefix)}`,
+  content: html`<p>Now: ${summary(policy)}.</p>`,
+  button: "Show the effect",
+  send: () => confirm(policy.prefix, differences(UNSET, policy)),
+});
+
+/** @param {Policy[]} all */
+export function policies(all) {
+  const rows = all.map(
+    (policy) => html`<li>
+      <div><strong>${titleOf(policy.prefix)}</strong><small>${summary(policy)}</small></div>
+      <div class="buttons">
+        ${formButton("Edit", () => edit(policy), policy.prefix)} ${formButton("Remove", () => removal(policy), policy.prefix)}
+      </div>
+    </li>`,
+  );
+  return html`<div class="title"><p>A policy applies to a folder and to all below it.</p>${formButton("Add a policy", () => edit())}</div>
+    ${rows.length ? html`<ul class="records">${rows}</ul>` : html`<p class="empty">There are none yet.</p>`}`;
+}
