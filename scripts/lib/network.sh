@@ -111,14 +111,14 @@ start_coordinator() {
     GRPC_PORT=$(logged_port grpcPort) HTTP_PORT=$(logged_port httpPort) METRICS_PORT=$(logged_port metricsPort)
 }
 
-# Starts the coordinator and this many storage nodes. The caller runs stop_network when it exits.
+# Starts this many storage nodes, and the coordinator with any further variables. The caller runs stop_network when it exits.
 start_network() {
     trap 'exit 130' INT
     trap 'exit 143' TERM
     trap 'exit 129' HUP
     trap 'exit 141' PIPE
     step "Starting a coordinator and $1 storage nodes in $ZONES zones"
-    start_coordinator LOG_LEVEL=info
+    start_coordinator LOG_LEVEL=info "${@:2}"
     local number
     for ((number = 1; number <= $1; number++)); do
         launch "store-$number" "$bin/store" --coordinator "http://127.0.0.1:$GRPC_PORT" --data "store-$number" \

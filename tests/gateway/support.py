@@ -1,8 +1,10 @@
 import contextlib
 import os
 import socket
+import uuid
+from dataclasses import dataclass
 from pathlib import Path
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 import boto3
 import pytest
@@ -70,3 +72,45 @@ def create_upload(s3, bucket, key, **options):
         "Key": key,
         "UploadId": s3.create_multipart_upload(Bucket=bucket, Key=key, **options)["UploadId"],
     }
+
+
+@dataclass
+class User:
+    """Somebody who is limited to a folder, and uses the HTTP API."""
+
+    url: str
+    folder: str
+    token: str
+
+    @classmethod
+    def new(cls, network, gateway):
+        name = f"ana-{uuid.uuid4().hex[:4]}"
+        created = network.command("token", "create", name, "--role=client", f"--prefix={name}/")
+        return cls(gateway.http, f"{name}/", created["token"])
+
+    @property
+    def link(self):
+        return f"{self.url}/#token={self.token}"
+
+    def call(self, method, path, **options):
+        headers = {"Authorization": f"Bearer {self.token}", **options.pop("headers", {})}
+        return requests.request(method, self.url + path, headers=headers, **options)
+
+    def file(self, method, name, **options):
+        return self.call(method, "/files/" + quote(self.folder + name, safe=""), **options)
+
+    def put(self, name, content=b"x", **options):
+        self.file("PUT", name, data=content, **options).raise_for_status()
+
+    def content(self, name):
+        response = self.file("GET", name)
+        return response.content if response.ok else None
+
+    def ids(self):
+        page = self.call("GET", "/api/entries", params={"folder": self.folder, "deep": "true"}).json()
+        return [entry["id"].removeprefix(self.folder) for entry in page["entries"]]
+
+    def share(self, name, **fields):
+        response = self.call("POST", "/api/links", json={"id": self.folder + name, **fields})
+        response.raise_for_status()
+        return response.json()

@@ -1,0 +1,202 @@
+"""Many files at once, and the ways back from a mistake."""
+
+import time
+import zipfile
+
+import requests
+from selenium.webdriver import ActionChains, Keys
+
+from lib.launcher import wait_for
+
+
+def test_sorting_searching_and_downloading_a_selection(page, user):
+    for name, size, modified in [("IMG_10.jpg", 1, 3), ("img_9.jpg", 300, 1), ("IMG_2.jpg", 20, 2)]:
+        user.put(name, bytes(size), params={"modified": 1_700_000_000_000 + modified * 10**9})
+    user.put("trips/Köln 2026/dom.jpg", b"dom")
+    user.put("trips/empty/", b"")
+    page.get(user.link)
+    page.lists("trips", "IMG_2.jpg", "img_9.jpg", "IMG_10.jpg")
+    page.picture("folder")
+    page.press("Sort by size")
+    page.lists("trips", "img_9.jpg", "IMG_2.jpg", "IMG_10.jpg")
+    page.press("Sort by modified")
+    page.lists("trips", "IMG_10.jpg", "IMG_2.jpg", "img_9.jpg")
+
+    page.tick("trips", "IMG_2.jpg")
+    page.shows("2 selected")
+    page.picture("selection")
+    page.press("Download")
+    with zipfile.ZipFile(page.downloaded(f"{user.folder[:-1]}.zip")) as archive:
+        contents = {name: archive.read(name) for name in archive.namelist()}
+    assert contents == {"IMG_2.jpg": bytes(20), "trips/Köln 2026/dom.jpg": b"dom", "trips/empty/": b""}
+
+    page.fill("Search this folder", "koln")
+    page.lists("Köln 2026")
+    page.fill("Search this folder", "DOM")
+    page.lists("dom.jpg")
+    page.shows("in trips/Köln 2026")
+    page.picture("search")
+    page.press("Actions for trips/Köln 2026/dom.jpg")
+    page.picture("menu")
+    page.press("Download")
+    assert page.downloaded("dom.jpg").read_bytes() == b"dom"
+
+
+def test_clashes_are_resolved_before_anything_moves(page, user):
+    for name in ("camera/a.jpg", "camera/b.jpg", "camera/taxes/2026.pdf"):
+        user.put(name, b"new")
+    for name in ("holiday/b.jpg", "holiday/taxes"):
+        user.put(name, b"old")
+    before = user.ids()
+    page.get(user.link)
+    page.press("Actions for camera", "Rename")
+    page.fill("New name", "holiday")
+    page.press("Rename")
+    page.shows("The two will be merged.")
+    page.press("Continue")
+    page.shows("2 names are already taken")
+    page.picture("clashes")
+    assert user.ids() == before
+    page.press("Replace")
+    page.shows("Moved 3 files.")
+    assert {name: user.content(name) for name in user.ids()} == {
+        "holiday/a.jpg": b"new",
+        "holiday/b.jpg": b"new",
+        "holiday/taxes": b"old",
+        "holiday/taxes (2)/2026.pdf": b"new",
+    }
+
+    page.press("holiday", "New folder")
+    page.fill("Name", "taxes")
+    page.press("Create")
+    page.shows("A file has this name.")
+
+
+def test_moving_by_choosing_and_by_dragging(page, user):
+    for name in ("a.txt", "b.txt", "c.txt", "inbox/deep/a.txt"):
+        user.put(name, name.encode())
+    page.get(user.link)
+    page.tick("a.txt", "b.txt")
+    page.press("Move", "inbox")
+    page.shows("deep")
+    page.picture("move")
+    page.press("deep", "Move here", "Keep both")
+    page.shows("Moved 2 files.")
+    assert [user.content(f"inbox/deep/{name}.txt") for name in ("a", "a (2)", "b")] == [b"inbox/deep/a.txt", b"a.txt", b"b.txt"]
+
+    page.lists("inbox", "c.txt")
+    target, source = page.all("tbody .size")
+    dragging = ActionChains(page).click_and_hold(source).move_by_offset(0, -10).move_to_element(target)
+    dragging.move_by_offset(-5, 0).move_by_offset(-5, 0).release().perform()
+    page.shows("Moved 1 file.")
+    assert user.content("inbox/c.txt") == b"c.txt"
+    page.press("Undo")
+    page.lists("inbox", "c.txt")
+
+
+def test_move_warns_of_other_policies(page, network, user):
+    network.command("policy", "set", f"{user.folder}old/", "--keep-deleted", "90d")
+    network.command("policy", "set", f"{user.folder}site/", "--public", "on")
+    user.put("old/a", b"a")
+    without_slashes = {"id": f"{user.folder}old", "to": f"{user.folder}new"}
+    assert user.call("GET", "/api/policy-changes", params=without_slashes).json()["changes"]
+    page.get(user.link)
+    page.press("Actions for old", "Rename")
+    page.fill("New name", "site")
+    page.press("Rename")
+    page.shows("instead of 90d")
+    assert "public" in page.text()
+    assert user.ids() == ["old/a"]
+    page.press("Continue")
+    wait_for(lambda: requests.get(f"{user.url}/files/{user.folder}site/a").ok, "the move")
+
+
+def test_deleted_folder_returns_with_one_action(page, network, user):
+    network.command("policy", "set", user.folder, "--keep-deleted", "30d")
+    user.put("holiday/empty/", b"")
+    for number in range(12):
+        user.put(f"holiday/{number}.jpg", bytes(number))
+    user.put("holiday/3.jpg", b"the second version")
+    before = {name: user.content(name) for name in user.ids()}
+    page.get(user.link)
+    page.press("Actions for holiday", "Delete")
+    page.shows("This deletes 12 files (81 B). You can restore them until ")
+    days = page.execute_script("return (Date.parse(arguments[0]) - Date.now()) / 864e5", page.text().split("until ")[1].split(".")[0])
+    assert round(days) == 30
+    page.picture("delete")
+    page.press("Delete")
+    page.shows("Deleted 12 files.")
+    assert user.ids() == []
+    page.picture("deleted")
+    page.press("Undo")
+    page.shows("Restored 12 files.")
+    assert {name: user.content(name) for name in user.ids()} == before
+
+    page.tick("holiday")
+    page.switch_to.active_element.send_keys(Keys.DELETE)
+    page.shows("This deletes")
+    page.press("Delete")
+    page.shows("Deleted 12 files.")
+    page.refresh()
+    page.press("Deleted files")
+    page.shows("holiday 12 files")
+    page.picture("trash")
+    page.press("Restore holiday")
+    page.shows("Restored 12 files.")
+    assert {name: user.content(name) for name in user.ids()} == before
+
+
+def test_folder_is_browsed_downloaded_and_restored_as_it_was(page, user):
+    for name in ("work/report.txt", "work/old/notes.txt", "work/same.txt"):
+        user.put(name, b"good")
+    # The dialog has whole seconds.
+    moment = int(time.time()) + 1
+    wait_for(lambda: time.time() > moment + 0.1, "the moment")
+    user.put("work/report.txt", b"garbage")
+    user.put("work/later.txt")
+    user.file("DELETE", "work/old/notes.txt").raise_for_status()
+    page.get(user.link)
+    page.press("work", "More…", "Show this folder as it was", "A week ago")
+    page.shows("The history of this folder only goes back to")
+    page.press("More…", "Choose another moment")
+    field = page.until(lambda: page.find("Date and time", "input"))
+    page.execute_script("arguments[0].value = arguments[1]", field, time.strftime("%FT%T", time.localtime(moment)))
+    page.picture("moment")
+    page.press("Show")
+    page.lists("old", "report.txt", "same.txt")
+    assert not page.find("Upload files")
+    page.picture("past")
+    page.press("report.txt")
+    page.shows("good")
+    page.press("Close", "More…", "Download this folder")
+    with zipfile.ZipFile(page.downloaded("work.zip")) as archive:
+        assert {name: archive.read(name) for name in archive.namelist()} == dict.fromkeys(["old/notes.txt", "report.txt", "same.txt"], b"good")
+    page.press("Restore this folder")
+    page.shows("Restore 2 files?")
+    page.press("Restore")
+    page.shows("Restored 2 files.")
+    assert [user.content(f"work/{name}.txt") for name in ("report", "old/notes", "later")] == [b"good", b"good", b"x"]
+
+    page.press("Back to today", "Actions for report.txt", "Versions and health")
+    page.shows("7 B")
+    page.picture("versions")
+    page.press("Restore")
+    wait_for(lambda: user.content("work/report.txt") == b"garbage", "the earlier version")
+
+
+def test_folder_of_50000_files_has_few_rows_and_is_sorted_and_searched_as_a_whole(page, network, user):
+    headers = {"Authorization": f"Bearer {user.token}"}
+    for start in range(0, 50_000, 1_000):
+        names = (f"{user.folder}scan {number}.txt" for number in range(start, start + 1_000))
+        files = [{"file_id": name, "file_name": "scan", "file_size": 0, "file_hash": "empty", "chunks": []} for name in names]
+        requests.post(f"{network.endpoint}/api/v1/files", json={"files": files}, headers=headers, verify=network.ca).raise_for_status()
+    page.get(user.link)
+    page.until(lambda: page.find("Select all", "input"))
+    page.shows("1–200 of 50,000")
+    assert page.names() == [f"scan {number}.txt" for number in range(200)]
+    page.press("Sort by name", "Next page")
+    page.until(lambda: page.names()[0] == "scan 49799.txt")
+    page.tick("all")
+    page.shows("50,000 selected")
+    page.fill("Search this folder", "43210")
+    page.lists("scan 43210.txt")

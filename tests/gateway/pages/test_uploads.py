@@ -1,0 +1,163 @@
+"""Uploads that are interrupted."""
+
+import contextlib
+import os
+import re
+import socket
+import threading
+
+import pytest
+from support import MIB, User
+
+from lib.launcher import free_ports
+
+SIZE = 60 * MIB
+
+
+class Line:
+    """A proxy that counts what the browser sends, and holds it back beyond a limit."""
+
+    def __init__(self, port):
+        self.port, self.sent, self.limit = port, 0, float("inf")
+        self.changed, self.sockets = threading.Condition(), []
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.url = f"http://127.0.0.1:{self.listener.getsockname()[1]}"
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                client = self.listener.accept()[0]
+                try:
+                    server = socket.create_connection(("127.0.0.1", self.port))
+                except ConnectionRefusedError:
+                    client.close()
+                    continue
+                self.sockets += [client, server]
+                for arguments in ((client, server, True), (server, client, False)):
+                    threading.Thread(target=self.forward, args=arguments, daemon=True).start()
+
+    def forward(self, source, target, is_counted):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 16):
+                with self.changed:
+                    self.sent += len(data) * is_counted
+                    self.changed.wait_for(lambda: not is_counted or self.sent <= self.limit)
+                target.sendall(data)
+        for one in (source, target):
+            with contextlib.suppress(OSError):
+                one.shutdown(socket.SHUT_RDWR)
+
+    def cut(self):
+        """Breaks all connections, and lifts the limit. Returns the bytes so far."""
+        with self.changed:
+            for one in self.sockets:
+                with contextlib.suppress(OSError):
+                    one.shutdown(socket.SHUT_RDWR)
+            self.open()
+            return self.sent
+
+    def open(self):
+        with self.changed:
+            self.limit = float("inf")
+            self.changed.notify_all()
+
+
+@pytest.fixture
+def interrupted(page, network, tmp_path):
+    """An upload that hangs after three quarters, at a gateway without a key file."""
+    [port] = free_ports(1)
+    line = Line(port)
+    line.start_gateway = lambda: network.start("gateway", f"--listen=127.0.0.1:{port}", network.operator[0], ready="Gateway ready")
+    line.gateway = line.start_gateway()
+    line.video = tmp_path / "video.mp4"
+    line.video.write_bytes(os.urandom(SIZE))
+    os.utime(line.video, (1_500_000_000, 1_500_000_000))
+    yield line
+    line.cut()
+    line.listener.close()
+    line.gateway.kill()
+
+
+def begin(page, line, user):
+    line.limit = SIZE * 0.75
+    page.get(f"{line.url}/#token={user.token}")
+    page.drop(line.video)
+    page.until(lambda: re.search(r"Uploading video.mp4 .* of 60.0 MiB · .*B/s · .* left", page.text()), "the progress")
+    page.until(lambda: line.sent > line.limit)
+
+
+def assert_finished(page, line, user, before):
+    page.shows("Uploaded 1 file (60.0 MiB).")
+    # Two parts of 8 MiB may have been in transit.
+    assert line.sent - before < SIZE * 0.25 + 17 * MIB
+    response = user.file("GET", "video.mp4")
+    assert response.content == line.video.read_bytes()
+    assert response.headers["x-amz-meta-mtime"] == "1500000000"
+
+
+def test_upload_continues_after_a_broken_connection(page, user, interrupted):
+    begin(page, interrupted, user)
+    page.picture("uploading")
+    assert_finished(page, interrupted, user, interrupted.cut())
+
+
+def test_upload_continues_after_a_restart_of_the_gateway(page, user, interrupted):
+    begin(page, interrupted, user)
+    interrupted.gateway.kill()
+    interrupted.gateway.wait()
+    before = interrupted.cut()
+    page.shows("The upload continues by itself.")
+    interrupted.gateway = interrupted.start_gateway()
+    assert_finished(page, interrupted, user, before)
+
+
+def test_upload_continues_after_a_reload_and_resends_what_has_changed(page, user, interrupted):
+    begin(page, interrupted, user)
+    page.get("about:blank")
+    before = interrupted.cut()
+    # The name, the size and the time stay.
+    with interrupted.video.open("r+b") as video:
+        video.write(b"another beginning")
+    os.utime(interrupted.video, (1_500_000_000, 1_500_000_000))
+    page.get(interrupted.url)
+    page.shows("The upload of “video.mp4” is unfinished.")
+    page.picture("unfinished")
+    page.all("input[type=file]")[0].send_keys(str(interrupted.video))
+    assert_finished(page, interrupted, user, before + 8 * MIB)
+    assert "unfinished" not in page.text()
+
+
+def test_cancelled_upload_frees_its_parts(page, network, user, interrupted):
+    begin(page, interrupted, user)
+    page.press("Cancel")
+    interrupted.open()
+    page.shows("Cancelled. Uploaded 0 of 1 file")
+    page.until(lambda: "part-s3-" not in str(network.command("file", "list", user.folder, "--uploads")))
+    assert user.ids() == []
+
+
+def test_folder_keeps_its_times_and_empty_folders_and_can_be_chosen_again(page, network, tmp_path):
+    network.run("coordinator", "key", "create", "files.key")
+    user = User.new(network, network.add_gateway("--encryption-key=files.key"))
+    album = tmp_path / "album"
+    (album / "later").mkdir(parents=True)
+    contents = {"photo.jpg": b"photo", "empty.txt": b"", "middle.bin": os.urandom(2 * MIB), "film.bin": os.urandom(9 * MIB)}
+    for name, content in contents.items():
+        (album / name).write_bytes(content)
+        os.utime(album / name, (1_500_000_000.25, 1_500_000_000.25))
+    page.get(user.link)
+    page.drop(album)
+    page.shows("Uploaded 4 files")
+    network.command("file", "get", f"{user.folder}album", f"--to={tmp_path}/copy", "--encryption-key=files.key")
+    assert (tmp_path / "copy/later").is_dir()
+    for name, content in contents.items():
+        copy = tmp_path / "copy" / name
+        assert (copy.read_bytes(), copy.stat().st_mtime) == (content, 1_500_000_000.25)
+
+    (album / "photo.jpg").write_bytes(b"PHOTO")
+    page.drop(album)
+    page.shows("1 name is already taken")
+    page.press("Replace")
+    page.shows("Uploaded 1 file (5 B). 3 files were already there.")
+    assert user.content("album/photo.jpg") == b"PHOTO"
