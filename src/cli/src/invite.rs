@@ -58,7 +58,7 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
         .transpose()
         .map_err(|error| CliError::Local(error.to_string()))?;
     let Some(authorities) = authorities.filter(|found| found.len() <= MAX_AUTHORITIES) else {
-        let problem = "an invitation needs a protected cluster, and a --ca-file with only its CAs";
+        let problem = "an invitation needs a secure cluster, and a --ca-file with only its CAs";
         return Err(CliError::Local(format!(
             "{problem}; see `coordinator cluster init`"
         )));

@@ -14,7 +14,7 @@ use crate::exit::CliError;
 use crate::session::Session;
 use crate::table;
 
-/// Show a summary of the coordinator's replicas and the storage network, and all problems
+/// Show whether files can be read and stored, what may fail and what needs attention, and then the nodes and replicas
 #[derive(Debug, Args)]
 pub(crate) struct StatusCommand {
     #[command(flatten)]
@@ -57,31 +57,35 @@ pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
         network: network.as_ref().ok().map(|response| response.body().clone()),
     };
     session.output.result(&status, |_| {
-        let mut text = cluster::render(&cluster_status);
-        if let Some(stats) = &network_stats {
-            text.push('\n');
-            text.push_str(&render(stats));
-        }
-        let answers = status.summary.as_ref().map(answers).unwrap_or_default();
-        let backup = status
-            .summary
-            .as_ref()
-            .and_then(|summary| summary.backup.as_ref());
-        if !answers.is_empty() {
-            text.push('\n');
-            text.push_str(&table::fields(
-                answers
-                    .iter()
-                    .chain(&backup.map(|answer| ("Backup", answer)))
-                    .map(|(question, answer)| (*question, display::text(&answer.text))),
-            ));
-        }
-        match status.problems.as_deref() {
-            Some([]) if answers.iter().any(|(_, answer)| answer.grade != "good") => text,
-            problems => text + "\n" + &render_problems(problems),
-        }
+        let mut sections = verdict(status.summary.as_ref(), status.problems.as_deref());
+        sections.extend(network_stats.as_ref().map(render));
+        sections.push(cluster::render(&cluster_status));
+        sections.join("\n")
     })?;
     network.map(|_| ())
+}
+
+/// Returns the sections with which the summary begins: the answers, and then what needs attention.
+fn verdict(summary: Option<&DataSummary>, problems: Option<&[Problem]>) -> Vec<String> {
+    let answers = summary.map(answers).unwrap_or_default();
+    let backup = summary.and_then(|summary| summary.backup.as_ref());
+    let mut sections = Vec::new();
+    if !answers.is_empty() {
+        let all = answers
+            .iter()
+            .copied()
+            .chain(backup.map(|answer| ("Backup", answer)));
+        sections.push(table::fields(
+            all.map(|(question, answer)| (question, display::text(&answer.text))),
+        ));
+    }
+    // A list without problems must not call the files healthy while an answer says otherwise.
+    let is_contradicted =
+        matches!(problems, Some([])) && answers.iter().any(|(_, answer)| answer.grade != "good");
+    if !is_contradicted {
+        sections.push(render_problems(problems));
+    }
+    sections
 }
 
 /// Reads the problems. Neither they nor a failure to read them changes the exit code, on which scripts rely.

@@ -1,4 +1,4 @@
-//! A protected coordinator with real storage nodes, and its users.
+//! A secure coordinator with real storage nodes, and its users.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! From nothing to a protected cluster with invited nodes, by the commands of the manual.
+//! From nothing to a secure cluster with invited nodes, by the commands of the manual.
 
 use std::fs;
 use std::path::Path;

@@ -39,7 +39,8 @@ async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
     until("status answers its three questions", async || {
         let shown = network.run(&["status", "-o", "table"]).await.stdout;
         let lines = ["Can read   yes\n", "iB with 3 copies\n", "May fail   any 2 nodes"];
-        lines.iter().all(|line| shown.contains(line)).then_some(())
+        let is_first = shown.starts_with(" Can read");
+        (is_first && lines.iter().all(|line| shown.contains(line))).then_some(())
     })
     .await;
 

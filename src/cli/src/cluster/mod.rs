@@ -37,7 +37,7 @@ pub(crate) struct ClusterCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterAction {
-    /// Write the certificates and the configuration of a new protected cluster, and credentials for its operator
+    /// Write the certificates and the configuration of a new secure cluster, and credentials for its operator
     Init(init::InitArgs),
     /// Write the folder of a further or replacement replica from cluster/ca. It joins when you start it
     Add(init::HostsArgs),

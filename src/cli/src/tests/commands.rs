@@ -192,6 +192,15 @@ fn status_combines_cluster_and_network() {
     assert_eq!(
         run_against(&server, "table", "status").table(),
         concat!(
+            " Files and storage nodes are healthy.\n",
+            "\n",
+            " Nodes           12 active of 13\n",
+            " Storage         1.0 GiB of 4.0 GiB (25 %)\n",
+            " Files           7\n",
+            " Chunks          56\n",
+            " Network uptime  1h\n",
+            " Node uptime     1m 1s on average\n",
+            "\n",
             " Cluster            c0ffee (raft)\n",
             " Leader             r1\n",
             " Term               3\n",
@@ -204,15 +213,6 @@ fn status_combines_cluster_and_network() {
             " REPLICA  ROLE     ADDRESS  HEALTHY  LAG  VERSION\n",
             " r1       leader   r1:8092  yes        0  0.7.0\n",
             " r2       learner  r2:8092  no        11  -\n",
-            "\n",
-            " Nodes           12 active of 13\n",
-            " Storage         1.0 GiB of 4.0 GiB (25 %)\n",
-            " Files           7\n",
-            " Chunks          56\n",
-            " Network uptime  1h\n",
-            " Node uptime     1m 1s on average\n",
-            "\n",
-            " Files and storage nodes are healthy.\n",
         )
     );
     assert_eq!(

@@ -134,7 +134,7 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
         };
         if !context.scope.is_enforced() {
             return Err(refuse(
-                "invitations need a protected cluster with auth.mode: enforce; see `coordinator cluster init`",
+                "invitations need a secure cluster with auth.mode: enforce; see `coordinator cluster init`",
             ));
         }
         let joining = self.joining().map_err(|error| refuse(&error.to_string()))?;

@@ -50,7 +50,7 @@ async fn id_on_disks(args: &Args) -> Option<String> {
     None
 }
 
-/// Returns who may use the chunks. A node with credentials belongs to a protected cluster, so it must not be open by default.
+/// Returns who may use the chunks. A node with credentials belongs to a secure cluster, so it must not be open by default.
 pub(super) fn access(args: &Args, credentials: &Credentials) -> Result<Access, StartError> {
     let subject = credentials
         .files
