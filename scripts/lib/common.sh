@@ -63,8 +63,8 @@ npm_tools() {
     echo "$tools"
 }
 
-# .ci/install puts SeaweedFS, S3 clients, nginx, Helm, grpcurl and cargo-deny into the cache. Debian has PgBouncer and iproute2 in /usr/sbin.
-PATH=$PATH:$cache/seaweedfs-4/bin:$cache/s3-clients/bin:$cache/s3-tools/bin:$cache/helm-4.2/bin:$cache/grpcurl-1.9/bin:$cache/cargo-deny-0.19/bin:/usr/sbin
+# .ci/install puts SeaweedFS, S3 clients, nginx, Helm, grpcurl, actionlint and cargo-deny into the cache. Debian has PgBouncer and iproute2 in /usr/sbin.
+PATH=$PATH:$cache/seaweedfs-4/bin:$cache/s3-clients/bin:$cache/s3-tools/bin:$cache/helm-4.2/bin:$cache/grpcurl-1.9/bin:$cache/actionlint-1.7/bin:$cache/cargo-deny-0.19/bin:/usr/sbin
 # Incremental builds make a first build slower, and leave gigabytes behind.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # Many small units help only those builds.

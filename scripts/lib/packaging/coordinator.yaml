@@ -3,8 +3,8 @@
 
 data_path: /var/lib/zephyrfs-coordinator
 
-# Without TLS and permissions, everybody who reaches the ports can change data, so only this machine does. Configure `tls` and
-# `auth` before you delete these addresses; /usr/share/doc/zephyrfs-coordinator/certificates.md explains how.
+# Without TLS and authentication, everybody who reaches the ports can change data, so only this machine does. For a secure cluster,
+# `zephyrfs-setup-replica` replaces this file; /usr/share/doc/zephyrfs-coordinator/packages.md explains how.
 grpc:
   listen_address: 127.0.0.1
 http:
