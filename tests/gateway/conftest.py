@@ -1,10 +1,10 @@
-"""Real programs from the directory BIN. Each module gets its own network, and each test its own bucket."""
+"""Real programs from the directory BIN. Each module gets its own network, and each test its own bucket or user."""
 
 import os
 import uuid
 
 import pytest
-from support import BINARIES, s3_client
+from support import BINARIES, User, s3_client
 
 from lib.deployment import deployed
 
@@ -15,8 +15,9 @@ os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 
 @pytest.fixture(scope="module")
-def network():
-    with deployed(BINARIES) as network:
+def network(request):
+    is_secure = request.path.parent.name == "pages" or request.node.get_closest_marker("secure") is not None
+    with deployed(BINARIES, is_secure=is_secure) as network:
         yield network
         assert '"level":"error"' not in network.log("gateway")
 
@@ -36,3 +37,8 @@ def bucket(s3):
     name = uuid.uuid4().hex
     s3.create_bucket(Bucket=name)
     return name
+
+
+@pytest.fixture
+def user(network, gateway):
+    return User.new(network, gateway)

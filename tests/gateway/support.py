@@ -76,7 +76,7 @@ def create_upload(s3, bucket, key, **options):
 
 @dataclass
 class User:
-    """Somebody who is limited to a folder, and uses the HTTP API."""
+    """A user who is limited to a folder, and uses the HTTP API."""
 
     url: str
     folder: str

@@ -9,22 +9,11 @@ from urllib.parse import quote
 
 import pytest
 import requests
-from support import BINARIES, MIB, User
+from support import MIB, User
 
-from lib.deployment import deployed
 from lib.launcher import wait_for
 
-
-@pytest.fixture(scope="module")
-def network():
-    with deployed(BINARIES, is_secure=True) as network:
-        yield network
-        assert '"level":"error"' not in network.log("gateway")
-
-
-@pytest.fixture
-def user(network, gateway):
-    return User.new(network, gateway)
+pytestmark = pytest.mark.secure
 
 
 def secret_of(link):

@@ -68,7 +68,7 @@ pub struct FileAccess {
     /// Null if the file is unknown.
     #[schema(required)]
     pub file_info: Option<FileRecord>,
-    /// The nodes of its first chunk. Empty if the client must ask for them.
+    /// The nodes of its first chunk, each with only its first address and what a reader needs to choose it. Empty if the client must ask for them.
     pub nodes: Vec<NodeRecord>,
     /// Tickets to read that chunk. Null if the client must ask for them.
     #[schema(required)]

@@ -144,7 +144,7 @@ impl Failure {
         }
     }
 
-    /// Says what has happened to somebody who knows neither the API nor the parts of the network.
+    /// Says what has happened to a person who knows neither the API nor the parts of the network.
     pub(crate) fn for_people(&self) -> String {
         let sentences = match self.code {
             _ if self.is_for_people => &self.message,

@@ -258,7 +258,7 @@ async fn give_entry_to_folder(files: &CallerFiles, id: &str, operation: LinkOper
         .await
     {
         Err(failure) if failure.code == Code::AccessDenied => Err(Code::AccessDenied.tell(
-            "Only somebody who may change this folder can share it as a whole. You can share its files.",
+            "Only a user who may change this folder can share it as a whole. You can share its files.",
         )),
         Err(failure) if failure.code != Code::PreconditionFailed => Err(failure),
         _ => Ok(()),

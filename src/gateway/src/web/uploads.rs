@@ -232,7 +232,7 @@ async fn begin(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) 
     let upload = MultipartUpload::new(files.clone(), id);
     uploader.count(new.size, false).await?;
     if let Err(failure) = upload.begin(ending, attributes).await {
-        // Nobody has learned the name of the upload, so it cannot become a file.
+        // The sender has not learned the name of the upload, so it cannot become a file.
         uploader.count(new.size, true).await?;
         return Err(failure);
     }

@@ -6,6 +6,7 @@ mod forwarding;
 mod joining;
 mod links;
 mod reaching;
+mod ticket_checks;
 mod tickets;
 mod tokens;
 
@@ -19,7 +20,8 @@ use crate::base::Base;
 
 pub(crate) use joining::Admission;
 pub use joining::Joining;
-pub use tickets::{Permit, Tickets, Verdict};
+pub use ticket_checks::{Permit, Verdict};
+pub use tickets::Tickets;
 pub use tokens::{CreatedToken, NewToken, TokenDetails, TokenText, id_in_token, is_own_token};
 
 /// Tokens, tickets, and the checks of callers with limited access.

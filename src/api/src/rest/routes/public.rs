@@ -9,7 +9,7 @@ use zephyrfs_proto::rest::{CorsRules, FileAccess};
 use zephyrfs_service::{At, Limits};
 use zephyrfs_tls::ChunkOperation;
 
-use super::transfers::{describe_nodes, issue, places_to_read};
+use super::transfers::{describe_nodes, issue, places_to_read, without_nodes};
 use crate::convert::Convert;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{ErrorBody, FileId};
@@ -64,12 +64,7 @@ async fn public_file(
         Ok(found) => found,
         Err(error) => return respond_or_reject(StatusCode::OK, Err(error), |access| access),
     };
-    let mut access = FileAccess {
-        success: true,
-        message: "File found".to_owned(),
-        file_info: GetFileInfoResponse::convert(value).file_info,
-        ..FileAccess::default()
-    };
+    let mut access = without_nodes(GetFileInfoResponse::convert(value));
     let chunks = places_to_read(&access);
     if !chunks.is_empty() {
         let context = context.following(index);

@@ -133,12 +133,7 @@ async fn file_access(
         Ok(found) => found,
         Err(error) => return respond_or_reject(StatusCode::OK, Err(error), |access| access),
     };
-    let mut access = FileAccess {
-        success: true,
-        message: "File found".to_owned(),
-        file_info: GetFileInfoResponse::convert(value).file_info,
-        ..FileAccess::default()
-    };
+    let mut access = without_nodes(GetFileInfoResponse::convert(value));
     let chunks = places_to_read(&access);
     if (1..=MAX_NODES).contains(&chunks.len())
         && let Some(listing) = optional(rights.for_read("ListNodes", Some(index), &context).await)
@@ -153,6 +148,15 @@ async fn file_access(
         access.nodes = nodes;
     }
     Ok(JsonResponse::ok(Some(index), access))
+}
+
+pub(super) fn without_nodes(found: GetFileInfoResponse) -> FileAccess {
+    FileAccess {
+        success: true,
+        message: "File found".to_owned(),
+        file_info: found.file_info,
+        ..FileAccess::default()
+    }
 }
 
 pub(super) fn places_to_read(access: &FileAccess) -> Vec<ChunkOnNode> {

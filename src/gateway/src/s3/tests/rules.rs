@@ -56,7 +56,8 @@ fn rule_with_a_filter_that_is_not_understood_is_refused() {
         "<Prefix>other</Prefix>",
     ]);
     for_all((part, 0..3_usize), |(part, depth)| {
-        let (open, close) = ("<And>".repeat(depth), "</And>".repeat(depth));
+        let open = "<And>".repeat(depth);
+        let close = "</And>".repeat(depth);
         assert_eq!(
             parse(&format!("<Filter>{open}<Prefix>a</Prefix>{part}{close}</Filter>")),
             None
