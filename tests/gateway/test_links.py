@@ -59,7 +59,9 @@ def test_links_permit_nothing_else(network, gateway, user):
     for name in ("shared/a", "shared-private/a", "private"):
         user.put(name, b"old")
         user.put(name, b"new")
-    version = user.call("GET", "/api/deleted-files", params={"prefix": f"{user.folder}shared/a"}).json()["items"][0]["version"]
+    version = user.call("GET", "/api/deleted-files", params={"prefix": f"{user.folder}shared/a"}).json()["items"][0][
+        "version"
+    ]
     folder, own = user.folder + "shared/", f"/files/{user.folder}"
     attempts = {
         "read": ("GET", f"{own}shared/a", {}, None),
@@ -166,7 +168,12 @@ def test_programs_get_links_beyond_the_limit_of_the_list(network, user):
 def test_archive_has_no_path_that_leaves_its_folder(network, user, tmp_path):
     user.put("plain", b"content")
     for name in ("../up", "/root", "a/../../b", "..\\windows", "C:drive"):
-        coordinator(network, user, "compositions", {"file_id": user.folder + name, "sources": [{"file_id": f"{user.folder}plain"}]})
+        coordinator(
+            network,
+            user,
+            "compositions",
+            {"file_id": user.folder + name, "sources": [{"file_id": f"{user.folder}plain"}]},
+        )
     (tmp_path / "source").mkdir()
     (tmp_path / "source/out").symlink_to("/etc")
     network.command("file", "put", str(tmp_path / "source"), f"--to={user.folder}")
@@ -197,7 +204,10 @@ def test_archive_may_exceed_4_gib(network, user, tmp_path):
         coordinator(network, user, "compositions", {"file_id": user.folder + target, "sources": sources})
     last = os.urandom(1000)
     user.put("big/z", last)
-    with user.call("GET", "/api/archive", params={"folder": f"{user.folder}big/"}, stream=True) as response, (tmp_path / "big.zip").open("wb") as file:
+    with (
+        user.call("GET", "/api/archive", params={"folder": f"{user.folder}big/"}, stream=True) as response,
+        (tmp_path / "big.zip").open("wb") as file,
+    ):
         for block in response.iter_content(MIB):
             if block.count(0) == len(block):
                 file.seek(len(block), os.SEEK_CUR)

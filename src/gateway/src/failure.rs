@@ -154,7 +154,9 @@ impl Failure {
             Code::AccessDenied => "You are not allowed to do this here.",
             Code::NoSuchKey => "This file does not exist any more.",
             Code::PreconditionFailed => "Another file has this name now.",
-            Code::EntityTooLarge => "The file is larger than the space that is left for it.",
+            Code::EntityTooLarge => {
+                "The file is larger than the space that is left for it. Delete other files, or ask for more space."
+            }
             Code::InsufficientStorage => {
                 "There is not enough space. Delete some files, or ask the operator of the network for more."
             }

@@ -18,7 +18,8 @@ FIND = """
 const top = [...document.querySelectorAll("body, dialog[open]")].at(-1);
 const labels = (one) => [one.ariaLabel, one.textContent, one.labels?.[0]?.innerText.split("\\n")[0]];
 const has = (one) => labels(one).some((label) => label?.replace(/\\s+/g, " ").trim() === arguments[1]);
-return [...top.querySelectorAll(arguments[0])].find((one) => one.checkVisibility() && !one.disabled && !one.ariaBusy && has(one));
+const isUsable = (one) => one.checkVisibility() && !one.disabled && !one.ariaBusy;
+return [...top.querySelectorAll(arguments[0])].find((one) => isUsable(one) && has(one));
 """
 SIZES = {"desktop": (1200, 760), "phone": (375, 700)}
 
@@ -73,7 +74,9 @@ class Page(webdriver.Chrome):
         return self.until(lambda: self.find(label, "input, textarea"), label).get_property("value")
 
     def names(self):
-        return self.execute_script('return [...document.querySelectorAll(".name > span")].map((one) => one.textContent)')
+        return self.execute_script(
+            'return [...document.querySelectorAll(".name > span")].map((one) => one.textContent)'
+        )
 
     def lists(self, *names):
         self.until(lambda: self.names() == list(names), f"the names {names}")
@@ -118,7 +121,10 @@ def browser(downloads):
         "host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     ):
         options.add_argument(f"--{option}")
-    preferences = {"download.default_directory": str(downloads), "profile.default_content_setting_values.automatic_downloads": 1}
+    preferences = {
+        "download.default_directory": str(downloads),
+        "profile.default_content_setting_values.automatic_downloads": 1,
+    }
     options.add_experimental_option("prefs", preferences)
     options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
     with Page(options, webdriver.ChromeService(shutil.which("chromedriver"))) as page:

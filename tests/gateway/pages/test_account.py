@@ -101,31 +101,43 @@ def test_operator_manages_people_without_a_shell(page, tmp_path):
         network.start(program, *arguments, "--listen=127.0.0.1:0", ready="Inventory sent")
         assert len(network.command("node", "list")["items"]) == 4
         page.press("Close", "Close", "Policies", "Edit… Ben/")
-        page.fill("Keep deleted files for", "30d")
+        assert page.value("Keep deleted files for").startswith("30d")
+        page.fill("Keep deleted files for", "7d")
         page.picture("policy")
         page.press("Show the effect")
-        page.shows("Afterwards: quota 2.0 GiB, deleted files kept for 30d")
-        assert network.command("policy", "list")["items"][0]["keep_deleted"] == ""
+        page.shows("Afterwards: quota 2.0 GiB, deleted files kept for 7d")
+        assert network.command("policy", "list")["items"][0]["keep_deleted"].startswith("30d")
         page.press("Apply")
-        page.shows("0 B of 2.0 GiB used, deleted files kept for 30d")
+        page.shows("0 B of 2.0 GiB used, deleted files kept for 7d")
         page.picture("policies")
 
         with browser(tmp_path / "ben") as ben:
             ben.get(link)
             ben.shows("0 B of 2.0 GiB used Ben")
-            page.press("Close", "People", "Revoke… Ben", "Revoke")
+            assert not ben.find("Network status")
+            page.press("Close", "People", "New link… Ben", "Create the link")
+            page.value("Sign-in link")
+            page.press("Close")
+            page.shows("sign-in 2 of 2")
+            page.press("Revoke… Ben")
+            page.shows("Ben keeps access through 1 other sign-in.")
+            page.press("Revoke")
             ben.shows("not valid any more")
         page.press("Close", "Close", "Policies", "Remove… Ben/", "Show the effect", "Apply")
         wait_for(lambda: not network.command("policy", "list")["items"], "the removal")
         page.press("Close", "File manager")
-        page.shows("Choose the token file")
+        page.shows("Upload files")
         page.press("Network status")
         page.shows("Storage nodes")
 
 
 def test_only_operators_get_a_link_for_signing_in(network, user):
-    caller = requests.get(f"{network.endpoint}/api/v1/caller", headers={"Authorization": f"Bearer {user.token}"}, verify=network.ca).json()
+    caller = requests.get(
+        f"{network.endpoint}/api/v1/caller", headers={"Authorization": f"Bearer {user.token}"}, verify=network.ca
+    ).json()
     assert (caller["readable"], caller["writable"], caller["is_operator"]) == ([user.folder], [user.folder], False)
     command = [BINARIES / "coordinator", "token", "sign-in", network.operator[0]]
-    refused = subprocess.run(command, env={**network.environment, "COORDINATOR_TOKEN": user.token}, capture_output=True, check=False)
+    refused = subprocess.run(
+        command, env={**network.environment, "COORDINATOR_TOKEN": user.token}, capture_output=True, check=False
+    )
     assert (refused.returncode, refused.stdout) == (2, b"")

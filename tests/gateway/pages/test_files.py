@@ -58,7 +58,7 @@ def test_clashes_are_resolved_before_anything_moves(page, user):
     page.picture("clashes")
     assert user.ids() == before
     page.press("Replace")
-    page.shows("Moved 3 files.")
+    page.shows("Renamed 3 files.")
     assert {name: user.content(name) for name in user.ids()} == {
         "holiday/a.jpg": b"new",
         "holiday/b.jpg": b"new",
@@ -82,7 +82,11 @@ def test_moving_by_choosing_and_by_dragging(page, user):
     page.picture("move")
     page.press("deep", "Move here", "Keep both")
     page.shows("Moved 2 files.")
-    assert [user.content(f"inbox/deep/{name}.txt") for name in ("a", "a (2)", "b")] == [b"inbox/deep/a.txt", b"a.txt", b"b.txt"]
+    assert [user.content(f"inbox/deep/{name}.txt") for name in ("a", "a (2)", "b")] == [
+        b"inbox/deep/a.txt",
+        b"a.txt",
+        b"b.txt",
+    ]
 
     page.lists("inbox", "c.txt")
     target, source = page.all("tbody .size")
@@ -121,7 +125,9 @@ def test_deleted_folder_returns_with_one_action(page, network, user):
     page.get(user.link)
     page.press("Actions for holiday", "Delete")
     page.shows("This deletes 12 files (81 B). You can restore them until ")
-    days = page.execute_script("return (Date.parse(arguments[0]) - Date.now()) / 864e5", page.text().split("until ")[1].split(".")[0])
+    days = page.execute_script(
+        "return (Date.parse(arguments[0]) - Date.now()) / 864e5", page.text().split("until ")[1].split(".")[0]
+    )
     assert round(days) == 30
     page.picture("delete")
     page.press("Delete")
@@ -154,6 +160,8 @@ def test_folder_is_browsed_downloaded_and_restored_as_it_was(page, user):
     wait_for(lambda: time.time() > moment + 0.1, "the moment")
     user.put("work/report.txt", b"garbage")
     user.put("work/later.txt")
+    for content in (b"for a moment", b"good"):
+        user.put("work/same.txt", content)
     user.file("DELETE", "work/old/notes.txt").raise_for_status()
     page.get(user.link)
     page.press("work", "More…", "Show this folder as it was", "A week ago")
@@ -168,16 +176,21 @@ def test_folder_is_browsed_downloaded_and_restored_as_it_was(page, user):
     page.picture("past")
     page.press("report.txt")
     page.shows("good")
-    page.press("Close", "More…", "Download this folder")
+    page.back()
+    page.shows("This is the folder as it was")
+    page.press("More…", "Download this folder")
     with zipfile.ZipFile(page.downloaded("work.zip")) as archive:
-        assert {name: archive.read(name) for name in archive.namelist()} == dict.fromkeys(["old/notes.txt", "report.txt", "same.txt"], b"good")
+        assert {name: archive.read(name) for name in archive.namelist()} == dict.fromkeys(
+            ["old/notes.txt", "report.txt", "same.txt"], b"good"
+        )
     page.press("Restore this folder")
-    page.shows("Restore 2 files?")
+    page.shows("Restore 2 files? old/notes.txt report.txt")
     page.press("Restore")
     page.shows("Restored 2 files.")
     assert [user.content(f"work/{name}.txt") for name in ("report", "old/notes", "later")] == [b"good", b"good", b"x"]
 
-    page.press("Back to today", "Actions for report.txt", "Versions and health")
+    page.shows("later.txt")
+    page.press("Actions for report.txt", "Versions and health")
     page.shows("7 B")
     page.picture("versions")
     page.press("Restore")
@@ -188,11 +201,15 @@ def test_folder_of_50000_files_has_few_rows_and_is_sorted_and_searched_as_a_whol
     headers = {"Authorization": f"Bearer {user.token}"}
     for start in range(0, 50_000, 1_000):
         names = (f"{user.folder}scan {number}.txt" for number in range(start, start + 1_000))
-        files = [{"file_id": name, "file_name": "scan", "file_size": 0, "file_hash": "empty", "chunks": []} for name in names]
-        requests.post(f"{network.endpoint}/api/v1/files", json={"files": files}, headers=headers, verify=network.ca).raise_for_status()
+        files = [
+            {"file_id": name, "file_name": "scan", "file_size": 0, "file_hash": "empty", "chunks": []} for name in names
+        ]
+        requests.post(
+            f"{network.endpoint}/api/v1/files", json={"files": files}, headers=headers, verify=network.ca
+        ).raise_for_status()
     page.get(user.link)
     page.until(lambda: page.find("Select all", "input"))
-    page.shows("1–200 of 50,000")
+    page.shows("200 of 50,000")
     assert page.names() == [f"scan {number}.txt" for number in range(200)]
     page.press("Sort by name", "Next page")
     page.until(lambda: page.names()[0] == "scan 49799.txt")

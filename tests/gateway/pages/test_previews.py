@@ -29,7 +29,9 @@ recorder.start(100);
 
 
 def has_loaded(page, selector, name, value):
-    page.until(lambda: any(one.get_property(name) == value for one in page.all(selector)), f"{selector} with {name} {value}")
+    page.until(
+        lambda: any(one.get_property(name) == value for one in page.all(selector)), f"{selector} with {name} {value}"
+    )
 
 
 def test_grid_loads_only_visible_photos_and_steps_through_them(page, user):
@@ -75,7 +77,10 @@ def test_sound_video_and_documents_are_shown_to_the_owner_and_to_friends(page, u
         file.writeframes(bytes(64_000))
     user.put("greeting.wav", sound.getvalue())
     user.put("letter.pdf", DOCUMENT)
-    for name, player, fact, value in [("beach.webm", "video", "videoWidth", 300), ("greeting.wav", "audio, video", "duration", 4)]:
+    for name, player, fact, value in [
+        ("beach.webm", "video", "videoWidth", 300),
+        ("greeting.wav", "audio, video", "duration", 4),
+    ]:
         page.get(user.url)
         page.press(name)
         has_loaded(page, player, fact, value)
@@ -85,7 +90,12 @@ def test_sound_video_and_documents_are_shown_to_the_owner_and_to_friends(page, u
             has_loaded(page, player, fact, value)
     page.get(user.url + user.share("letter.pdf")["page"])
     # A viewer that was blocked would leave a page of another origin in the frame.
-    page.until(lambda: page.execute_script("return document.querySelector('iframe')?.contentDocument?.contentType") == "application/pdf")
+    page.until(
+        lambda: (
+            page.execute_script("return document.querySelector('iframe')?.contentDocument?.contentType")
+            == "application/pdf"
+        )
+    )
     page.picture("document")
 
 

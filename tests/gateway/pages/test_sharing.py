@@ -19,6 +19,7 @@ def test_friend_sees_a_file_until_its_link_is_withdrawn(page, friend, user):
     page.get(user.link)
     page.press("Actions for recipe.txt", "Share", "Create link")
     link = page.value("Link")
+    assert not page.find("Create link"), "a double click makes no second one"
     page.picture("share")
     friend.get(link)
     friend.shows("two eggs")
@@ -58,7 +59,7 @@ def test_friend_browses_a_folder_until_it_is_deleted(page, friend, user):
         assert archive.namelist() == ["0.png", "1.png", "2.png", "3.png", "tickets/train.txt"]
 
     page.press("Close", "Actions for holiday", "Delete")
-    page.shows("1 link that you have shared will stop working.")
+    page.shows("1 link that you have shared will stop working, even if you undo this.")
     page.press("Delete")
     page.shows("Deleted 5 files.")
     user.put("holiday/next year.txt")
@@ -92,3 +93,10 @@ def test_friend_drops_files_up_to_a_size_without_seeing_or_replacing_others(page
     }
     page.press("Close", "Your links")
     page.shows("9.0 MiB of 10.0 MiB used")
+
+
+def test_room_for_dropping_is_no_more_than_the_quota_leaves(friend, network, user):
+    network.command("policy", "set", user.folder, "--quota=3MiB")
+    user.put("old", bytes(MIB))
+    friend.get(user.url + user.share("inbox/", method="DROP", max_size=100 * MIB)["page"])
+    friend.shows("There is room for 2.0 MiB.")

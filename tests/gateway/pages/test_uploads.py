@@ -68,7 +68,9 @@ def interrupted(page, network, tmp_path):
     """An upload that hangs after three quarters, at a gateway without a key file."""
     [port] = free_ports(1)
     line = Line(port)
-    line.start_gateway = lambda: network.start("gateway", f"--listen=127.0.0.1:{port}", network.operator[0], ready="Gateway ready")
+    line.start_gateway = lambda: network.start(
+        "gateway", f"--listen=127.0.0.1:{port}", network.operator[0], ready="Gateway ready"
+    )
     line.gateway = line.start_gateway()
     line.video = tmp_path / "video.mp4"
     line.video.write_bytes(os.urandom(SIZE))
@@ -142,7 +144,12 @@ def test_folder_keeps_its_times_and_empty_folders_and_can_be_chosen_again(page, 
     user = User.new(network, network.add_gateway("--encryption-key=files.key"))
     album = tmp_path / "album"
     (album / "later").mkdir(parents=True)
-    contents = {"photo.jpg": b"photo", "empty.txt": b"", "middle.bin": os.urandom(2 * MIB), "film.bin": os.urandom(9 * MIB)}
+    contents = {
+        "photo.jpg": b"photo",
+        "empty.txt": b"",
+        "middle.bin": os.urandom(2 * MIB),
+        "film.bin": os.urandom(9 * MIB),
+    }
     for name, content in contents.items():
         (album / name).write_bytes(content)
         os.utime(album / name, (1_500_000_000.25, 1_500_000_000.25))

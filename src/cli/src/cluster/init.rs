@@ -99,7 +99,7 @@ pub(super) fn add(
     Ok(())
 }
 
-const UPDATE_OTHERS: &str = "Give the other replicas the new cluster.replicas and cluster.peers from the config.yaml in their folders.\n\
+const UPDATE_OTHERS: &str = "Give the other replicas the new cluster.replicas, cluster.peers and grpc.public_addresses from the config.yaml in their folders.\n\
     They need these to find the cluster if they ever lose their data.\n";
 
 pub(super) fn forget(

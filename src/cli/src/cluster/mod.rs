@@ -70,7 +70,7 @@ pub(crate) enum ClusterAction {
         #[arg(value_parser = values::id)]
         name: Option<String>,
     },
-    /// Remove a replica that will not return
+    /// Remove a replica from the cluster for good, whether it still runs or not
     Remove {
         /// Name of the replica
         #[arg(value_parser = values::id)]

@@ -50,6 +50,9 @@ pub(super) struct Entry {
     /// 0 unless the file is known to be healthy.
     #[serde(skip_serializing_if = "is_default")]
     copies: u32,
+    /// Equal for two versions with the same content and attributes. Only in deep lists, and not for the holder of a link.
+    #[serde(skip_serializing_if = "is_default")]
+    tag: String,
     /// Set for a symbolic link.
     #[serde(skip_serializing_if = "is_default")]
     pub(super) target: Option<String>,
@@ -77,7 +80,9 @@ impl Entry {
 
     pub(super) fn of_listed(listed: FolderEntry) -> Self {
         let file = listed.file.unwrap_or_default();
+        let identity = format!("{} {}", listed.content_id, listed.attributes_id);
         Self {
+            tag: blake3::hash(identity.as_bytes()).to_hex()[..20].to_owned(),
             size: file.file_size.unsigned_abs(),
             version: listed.version,
             copies: listed.safe_copies,
@@ -196,6 +201,9 @@ async fn list(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Res
     let mut page = read_page(&visitor.files, &query, parameter("page_token")).await?;
     if !words.is_empty() {
         page.entries = search(page.entries, folder, words);
+    }
+    if !is_deep || visitor.has_link() {
+        page.entries.iter_mut().for_each(|entry| entry.tag.clear());
     }
     visitor.confirm().await?;
     answer(&visitor.files, &page).await

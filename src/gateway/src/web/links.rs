@@ -297,11 +297,21 @@ async fn describe(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result
         let object = files.open(&link.file_id, Revision::named(&link.version)).await?;
         file = Some(Entry::of_record(&object.record, &link.version));
     }
+    let mut free_size = link.max_size.saturating_sub(link.used_size);
+    if link.operation == LinkOperation::Drop {
+        // The quota of the folder may leave less.
+        let limits = files
+            .look_up(files.api().upload_limits(Some(&link.file_id)))
+            .await?;
+        free_size = limits
+            .quota
+            .map_or(free_size, |quota| free_size.min(quota.free.max(0).unsigned_abs()));
+    }
     Ok(Json(json!({
         "id": link.file_id,
         "method": method_of(link.operation),
         "expires_at": link.expires_at,
-        "free_size": link.max_size.saturating_sub(link.used_size),
+        "free_size": free_size,
         "file": file,
     })))
 }

@@ -219,6 +219,10 @@ async fn begin(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) 
     files.check_target(&id, NameRules::BROWSER).await?;
     let limits = files.look_up(files.api().upload_limits(Some(&id))).await?;
     if new.size > limits.max_file_size.unsigned_abs().min(MAX_BODY_FILE) {
+        if uploader.link.is_some() {
+            return Err(Code::EntityTooLarge
+                .tell("The folder has no room for this file. Tell the person who sent you the link."));
+        }
         return Code::EntityTooLarge.fail("its quota or the limits do not allow a file of this size");
     }
     let ending = Ending {

@@ -3,7 +3,7 @@
 import { credentials, post, read } from "./api.js";
 import { escaped, size } from "./format.js";
 import { childOf } from "./names.js";
-import { box, button, choose, copyable, dialog, element, errorLine, field, paragraph } from "./parts.js";
+import { box, button, choose, copyable, dialog, element, errorLine, field, paragraph, time } from "./parts.js";
 
 const TOKEN = "token";
 const MAX_TOKEN_FILE = 100_000;
@@ -56,8 +56,20 @@ export function keptFor(id) {
 }
 
 /** @param {string} folder */
+export const quotaOf = (folder) => account.policies.find(({ prefix, quota }) => quota > 0 && folder.startsWith(prefix));
+
+/** Says until when files could be restored if they were deleted or replaced now. @param {string[]} ids */
+export function restorableUntil(ids) {
+  const seconds = ids.reduce((least, id) => Math.min(least, keptFor(id)), Infinity);
+  if (seconds === 0) return "This cannot be undone.";
+  return seconds < Infinity
+    ? `You can restore ${ids.length > 1 ? "them" : "it"} until ${time(now() + seconds * 1000)}.`
+    : "";
+}
+
+/** @param {string} folder */
 export function quotaMeter(folder) {
-  const policy = account.policies.find(({ prefix, quota }) => quota > 0 && folder.startsWith(prefix));
+  const policy = quotaOf(folder);
   if (!policy) return "";
   const meter = element("progress", { max: policy.quota, value: policy.used, ariaLabel: "Used space" });
   meter.classList.toggle("full", policy.used > policy.quota * 0.9);

@@ -32,7 +32,7 @@ export function actionsFor(entries, place, isAll) {
   const hasContent = first.target === undefined;
   return permitted([
     [true, "Download", () => download(entries, place, isAll)],
-    [at && isWritable, "Restore", () => restoreMoment(entries, at ?? "")],
+    [at && isWritable, "Restore", () => restoreMoment(entries, place)],
     [!at && isOne && hasContent, "Share", () => share(first.id)],
     [!at && isOne && canMove(entries), "Rename", () => rename(first)],
     [!at && canMove(entries), "Move", () => move(entries, place.folder)],
@@ -48,7 +48,7 @@ export function folderActions(place, chooseFolder) {
   return permitted([
     [!at && isWritable, "New folder", () => createFolder(folder)],
     [!at && isWritable, "Upload a folder", chooseFolder],
-    [at && isWritable, "Restore this folder", () => restoreMoment([{ id: folder, size: 0, modified: 0 }], at ?? "")],
+    [at && isWritable, "Restore this folder", () => restoreMoment([{ id: folder, size: 0, modified: 0 }], place)],
     [!at && folder && canRead(folder), "Share this folder", () => share(folder)],
     [true, "Download this folder", () => downloadArchive(folder, [], at)],
     [!at, "Deleted files", () => showDeleted(folder)],

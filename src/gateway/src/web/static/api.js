@@ -8,6 +8,7 @@
  * @property {string} [type]
  * @property {string} [version] missing for the current file
  * @property {number} [copies] missing unless the file is known to be healthy
+ * @property {string} [tag] equal for versions with the same content and attributes; only in deep lists
  * @property {string} [target] of a symbolic link
  */
 

@@ -1,8 +1,8 @@
 // Creates folders, and deletes, moves and renames files and folders.
 
-import { canWrite, home, keptFor, now, ownSubfolders } from "./account.js";
+import { canWrite, home, keptFor, ownSubfolders, restorableUntil } from "./account.js";
 import { allEntries, call, fileAddress, hasStatus, post, read, withContents } from "./api.js";
-import { amount, changeAll, whileLooking } from "./batches.js";
+import { changeAll, whileLooking } from "./batches.js";
 import { askAboutClashes, entriesAround } from "./clashes.js";
 import { counted, escaped, size } from "./format.js";
 import { undoDeletion } from "./history.js";
@@ -21,7 +21,6 @@ import {
   paragraph,
   redraw,
   report,
-  time,
 } from "./parts.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
@@ -58,7 +57,7 @@ async function noteOnLinks(entries) {
   /** @type {{items: {id: string}[]}} */
   const { items } = await read("links");
   const ending = items.filter(({ id }) => ids.has(id)).length;
-  return ending ? `${counted(ending, "link")} that you have shared will stop working.` : "";
+  return ending ? `${counted(ending, "link")} that you have shared will stop working, even if you undo this.` : "";
 }
 
 /** Resolves to true unless the user cancels. @param {Entry[]} selection */
@@ -67,12 +66,9 @@ export async function remove(selection) {
   if (!entries) return false;
   const files = filesIn(entries);
   const bytes = files.reduce((sum, file) => sum + file.size, 0);
-  const seconds = entries.reduce((least, { id }) => Math.min(least, keptFor(id)), Infinity);
-  const them = files.length > 1 ? "them" : "it";
   const sentences = [
     files.length ? `This deletes ${counted(files.length, "file")} (${size(bytes)}).` : "There are no files in it.",
-    seconds > 0 && seconds < Infinity ? `You can restore ${them} until ${time(now() + seconds * 1000)}.` : "",
-    seconds === 0 ? "This cannot be undone." : "",
+    restorableUntil((files.length ? files : entries).map(({ id }) => id)),
     await noteOnLinks(entries),
   ];
   if (!(await choose(`Delete ${subject(selection)}?`, [paragraph(sentences.join(" "))], ["Delete"]))) return false;
@@ -81,7 +77,8 @@ export async function remove(selection) {
     call("DELETE", fileAddress(id)).catch((error) => {
       if (!hasStatus(error, 404)) throw error;
     });
-  await changeAll(["Deleting", "Deleted"], entries, deleteOne, seconds > 0 ? undoDeletion : undefined);
+  const isKept = entries.some(({ id }) => keptFor(id) > 0);
+  await changeAll(["Deleting", "Deleted"], entries, deleteOne, isKept ? undoDeletion : undefined);
   return true;
 }
 
@@ -110,8 +107,9 @@ async function consequences(newIds, entries, taken) {
  * @param {Entry[]} selection
  * @param {string} folder
  * @param {(id: string) => string} newIdOf
+ * @param {boolean} [isRenaming]
  */
-async function relocate(selection, folder, newIdOf) {
+async function relocate(selection, folder, newIdOf, isRenaming = false) {
   // The results of a search can contain a folder together with its files.
   const folders = selection.filter(({ id }) => isFolder(id));
   const outermost = selection.filter(({ id }) => !folders.some((outer) => outer.id !== id && id.startsWith(outer.id)));
@@ -138,7 +136,8 @@ async function relocate(selection, folder, newIdOf) {
   if (!survey) return false;
   const { entries, wanted, taken, sentences } = survey;
   const warnings = sentences.map((sentence) => paragraph(sentence));
-  if (warnings.length && !(await choose(`Move ${amount(entries)}?`, warnings, ["Continue"]))) return false;
+  const question = `${isRenaming ? "Rename" : "Move"} ${subject(moving)}?`;
+  if (warnings.length && !(await choose(question, warnings, ["Continue"]))) return false;
   const choice = await askAboutClashes(taken, wanted);
   if (!choice) return false;
 
@@ -149,10 +148,15 @@ async function relocate(selection, folder, newIdOf) {
   });
   /** @param {typeof moves} done */
   const moveBack = (done) =>
-    changeAll(["Moving back", "Moved back"], done, ({ id, to }) => post("move", { id: to, to: id }));
+    changeAll(["Putting back", "Put back"], done, ({ id, to }) => post("move", { id: to, to: id }));
   // Moving back would not bring back a replaced file, or the entry of a merged folder.
   const isReversible = moves.every(({ to }) => !taken.ids.has(to));
-  await changeAll(["Moving", "Moved"], moves, (move) => post("move", move), isReversible ? moveBack : undefined);
+  await changeAll(
+    isRenaming ? ["Renaming", "Renamed"] : ["Moving", "Moved"],
+    moves,
+    (move) => post("move", move),
+    isReversible ? moveBack : undefined,
+  );
   return true;
 }
 
@@ -172,7 +176,7 @@ export async function rename(entry) {
   const name = await asking;
   if (!name) return false;
   const folder = parentOf(entry.id);
-  return relocate([entry], folder, () => folder + name + (isFolder(entry.id) ? "/" : ""));
+  return relocate([entry], folder, () => folder + name + (isFolder(entry.id) ? "/" : ""), true);
 }
 
 /** Lets the user choose a folder, and moves the entries there. @param {Entry[]} selection @param {string} start */

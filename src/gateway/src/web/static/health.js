@@ -8,7 +8,10 @@ import { element } from "./parts.js";
 /** The tone and the meaning of each state. @type {Record<string, [string, string]>} */
 const STATES = {
   healthy: ["good", "It has all its copies."],
-  degraded: ["warning", "It can be read, but has fewer copies than it should."],
+  degraded: [
+    "warning",
+    "It can be read, but has fewer copies than it should. The network replaces them if it has room.",
+  ],
   unconfirmed: ["notice", "Its copies are not confirmed yet."],
   unavailable: ["critical", "It cannot be read until a storage node returns."],
   lost: ["critical", "No copy of some part of it is left."],
@@ -25,6 +28,18 @@ function fill(label, state) {
   return Object.assign(label, { textContent: state, className: `badge ${tone}`, title: meaning });
 }
 
+/** @param {string} id @returns {Promise<string>} */
+async function stateOf(id) {
+  const [checked] = (await read("fsck", { prefix: id, limit: 1 })).items;
+  return checked?.file_id === id ? checked.health : "unknown";
+}
+
+/** @param {string} id */
+export async function healthInWords(id) {
+  const state = await stateOf(id);
+  return STATES[state] ? `This file is ${state}. ${STATES[state][1]}` : "The health of this file is not known.";
+}
+
 /** @param {string} id @param {HTMLElement} label */
 function update(id, label) {
   check(async () => {
@@ -32,9 +47,7 @@ function update(id, label) {
       doubts.delete(id);
       return;
     }
-    const page = await read("fsck", { prefix: id, limit: 1 }).catch(() => undefined);
-    const checked = page?.items[0];
-    fill(label, checked?.file_id === id ? checked.health : "unknown");
+    fill(label, await stateOf(id).catch(() => "unknown"));
   });
 }
 

@@ -5,7 +5,8 @@ import { allEntries, pages, post, read, withContents } from "./api.js";
 import { amount, changeAll, whileLooking } from "./batches.js";
 import { downloadFile } from "./downloads.js";
 import { count, escaped, size } from "./format.js";
-import { childOf, isFolder, nameOf, parentOf, quoted } from "./names.js";
+import { healthInWords } from "./health.js";
+import { childOf, filesIn, isFolder, nameOf, parentOf, quoted } from "./names.js";
 import {
   ask,
   box,
@@ -17,6 +18,7 @@ import {
   exactTime,
   field,
   icon,
+  nameList,
   notify,
   paragraph,
   time,
@@ -167,7 +169,15 @@ export async function showVersions(file) {
     element("h3", {}, "Health"),
     health,
   );
-  health.textContent = escaped((await read("why", { id: file.id })).summary);
+  const [meaning, why] = await Promise.all([healthInWords(file.id), read("why", { id: file.id })]);
+  const details = element(
+    "details",
+    {},
+    element("summary", {}, "For the operator"),
+    paragraph(escaped(why.summary), "note"),
+  );
+  health.textContent = meaning;
+  health.after(details);
 }
 
 /** Returns a time as a field for dates needs it. @param {number} milliseconds */
@@ -199,15 +209,33 @@ export async function chooseMoment({ folder, at }) {
   if (moment) goTo({ folder, at: moment });
 }
 
-/** Makes files and folders what they were at a moment. @param {Entry[]} selection @param {string} at */
-export async function restoreMoment(selection, at) {
-  const entries = await whileLooking(() => withContents(selection, at));
-  if (!entries) return;
-  const different = entries.filter(({ version }) => version);
+/** Returns the entries of a moment that are different now, or gone. @param {Entry[]} selection @param {string} at */
+async function changedSince(selection, at) {
+  const ended = (await withContents(selection, at)).filter(({ version }) => version);
+  // A file that was moved and put back has a new version with the old content.
+  const present = await withContents(selection.filter(({ id }) => isFolder(id)));
+  const tags = new Map(present.map(({ id, tag }) => [id, tag]));
+  return ended.filter(({ id, tag }) => !tag || tag !== tags.get(id));
+}
+
+/** Makes files and folders what they were at a moment, and shows the result. @param {Entry[]} selection @param {import("./place.js").Place} place */
+export async function restoreMoment(selection, { folder, at = "" }) {
+  const different = await whileLooking(() => changedSince(selection, at));
+  if (!different) return;
   if (!different.length) {
     notify("Nothing needs to be restored: these files have not changed since then.");
     return;
   }
-  const text = `This brings back what was deleted, moved or changed since ${exactTime(Date.parse(at))}. Files that were added later stay, and a file that is replaced becomes an earlier version.`;
-  if (await choose(`Restore ${amount(different)}?`, [paragraph(text)], ["Restore"])) await restore(different, true);
+  const sentences = [
+    "A file that has changed since then becomes an earlier version.",
+    "Newer files stay, and so do files that were renamed or moved: you will have those twice.",
+  ];
+  const files = filesIn(different);
+  const content = [
+    nameList((files.length ? files : different).map(({ id }) => id.slice(folder.length))),
+    paragraph(sentences.join(" "), "note"),
+  ];
+  if (!(await choose(`Restore ${amount(different)}?`, content, ["Restore"]))) return;
+  await restore(different, true);
+  goTo({ folder });
 }

@@ -55,7 +55,8 @@ async function showFolder(top) {
     path.replaceChildren(...breadcrumbs(top, folder, linkTo));
     listing.reset(folder, "This folder is empty.");
     if (!(await listing.load({ folder }))) return;
-    listing.isGrid = listing.entries.filter((entry) => kindOf(entry) === "image").length > listing.entries.length / 2;
+    const photos = listing.entries.filter((entry) => kindOf(entry) === "image");
+    listing.isGrid = photos.length > listing.entries.length / 4;
     listing.draw();
   };
   main.replaceChildren(path, tools, listing.element);

@@ -2,6 +2,7 @@
 
 import {
   account,
+  canRead,
   canWrite,
   findToken,
   home,
@@ -32,11 +33,12 @@ import {
   menu,
   paragraph,
   redraw,
+  report,
   tray,
 } from "./parts.js";
 import { breadcrumbs, fragmentOf, goTo, placeInAddress } from "./place.js";
 import { showLinks } from "./sharing.js";
-import { picker, remindOfUnfinished, uploadButton } from "./uploads.js";
+import { dismissSuccesses, picker, remindOfUnfinished, uploadButton } from "./uploads.js";
 import { showViewer } from "./viewer.js";
 
 const REFRESH_MS = 10_000;
@@ -44,6 +46,9 @@ const SEARCH_DELAY_MS = 350;
 
 /** The actions on the folder that have buttons of their own on a wide screen. */
 const PROMINENT = ["New folder", "Restore this folder", "Deleted files"];
+
+/** Actions by their keys. @type {Record<string, string>} */
+const SHORTCUTS = { Delete: "Delete", F2: "Rename" };
 
 /** @type {import("./place.js").Place} */
 let place = { folder: "" };
@@ -61,7 +66,8 @@ const filePicker = picker(() => place.folder, false);
 const folderPicker = picker(() => place.folder, true);
 const main = element("main", { className: "stack" });
 const extras = box("");
-const footer = element("footer", {}, element("a", { href: "status" }, "Network status"), extras);
+const statusLink = element("a", { href: "status" }, "Network status");
+const footer = element("footer", {}, statusLink, extras);
 
 const listing = new Listing({
   linkTo: (folder) => fragmentOf({ folder, at: place.at }),
@@ -101,7 +107,7 @@ function drawTools() {
   redraw(
     tools,
     canWrite(place.folder) && !place.at ? uploadButton(filePicker) : "",
-    ...prominent.map(([label, action]) => button(label, action, "wide")),
+    ...prominent.map(([label, action]) => button(label, action, place.at ? "" : "wide")),
     button("More…", () => menu(quoted(place.folder), actions)),
     box("spacer"),
     viewSwitch(listing, rememberView),
@@ -114,6 +120,8 @@ function drawAccount() {
   redraw(user, quotaMeter(place.folder), name, button("Your links", showLinks, "plain"), leave);
   const key = credentials.token && account.has_access_keys ? button("S3 key", showAccessKey, "plain") : "";
   redraw(extras, key);
+  // That page has nothing for a user who is limited to some folders.
+  statusLink.hidden = !canRead("");
 }
 
 /** @param {{unknown: Set<string>, historyStart: string}} [notes] */
@@ -200,6 +208,7 @@ function enter(wanted) {
   drawBanner();
   if (hasMoved) {
     search.value = place.search ?? "";
+    dismissSuccesses();
     scrollTo(0, 0);
     listing.element.focus({ preventScroll: true });
   }
@@ -219,11 +228,14 @@ search.oninput = () => {
 addEventListener("keydown", (event) => {
   const isTyping = event.target instanceof HTMLInputElement && event.target.type !== "checkbox";
   if (isTyping || document.querySelector("dialog[open]") || !path.isConnected) return;
-  const deletion = [...tools.querySelectorAll("button")].find((control) => control.textContent === "Delete");
+  const row = event.target instanceof Element ? event.target.closest("[data-id]") : null;
+  const focused = listing.entries.filter(({ id }) => row instanceof HTMLElement && id === row.dataset.id);
+  const actions = new Map(actionsFor(listing.selected.size ? listing.selection : focused, place));
+  const action = actions.get(SHORTCUTS[event.key] ?? "");
   if (event.key === "/") search.focus();
   else if (event.key === "a" && (event.ctrlKey || event.metaKey) && !listing.isLoading) listing.select(listing.entries);
   else if (event.key === "Escape") listing.select([]);
-  else if (event.key === "Delete") deletion?.click();
+  else if (action) Promise.resolve().then(action).catch(report);
   else return;
   event.preventDefault();
 });

@@ -1,6 +1,10 @@
 // Elements and dialogs. Texts only ever become text nodes.
 
+import { count, escaped } from "./format.js";
+
 /** @typedef {Node | string} Child */
+
+const MAX_LISTED = 5;
 
 /** Outlines on a grid of 24 units. */
 const ICONS = {
@@ -40,6 +44,13 @@ export const box = (className, ...children) => element("div", { className }, ...
 /** @param {string} text */
 export const paragraph = (text, className = "") => element("p", { className }, text);
 
+/** Lists the first names, and the number of the others. @param {string[]} names */
+export function nameList(names) {
+  const items = names.slice(0, MAX_LISTED).map((name) => element("li", {}, escaped(name)));
+  if (names.length > MAX_LISTED) items.push(element("li", {}, `and ${count(names.length - MAX_LISTED)} more`));
+  return element("ul", {}, ...items);
+}
+
 /** @param {Icon} name */
 export function icon(name) {
   const picture = document.createElementNS("http://www.w3.org/2000/svg", "svg");
@@ -72,20 +83,22 @@ export const tray = box("tray");
 const notices = element("div", { role: "status" });
 tray.append(notices);
 
+/** An old "Undo" must not seem to belong to a later action. */
+export const clearNotice = () => notices.replaceChildren();
+
 /**
  * Reports a result until the next one, or until it is closed.
  * @param {string} text
  * @param {{undo?: () => unknown, isError?: boolean}} [options]
  */
 export function notify(text, { undo, isError } = {}) {
-  const close = () => notices.replaceChildren();
   const takeBack = () => {
-    close();
+    clearNotice();
     return undo?.();
   };
   const message = paragraph(text, isError ? "error" : "");
   notices.replaceChildren(
-    box("card notice-bar", message, undo ? button("Undo", takeBack) : "", iconButton("close", "Dismiss", close)),
+    box("card notice-bar", message, undo ? button("Undo", takeBack) : "", iconButton("close", "Dismiss", clearNotice)),
   );
 }
 

@@ -1,6 +1,6 @@
 // Makes, lists and withdraws links for other people.
 
-import { canWrite } from "./account.js";
+import { canWrite, quotaOf } from "./account.js";
 import { absolute, call, post, read } from "./api.js";
 import { escaped, size } from "./format.js";
 import { isFolder, quoted } from "./names.js";
@@ -40,15 +40,17 @@ function linkRow(link, isNamed, reload) {
   return element("li", {}, box("", name, element("small", {}, facts.join(" · ")), address));
 }
 
-/** A list of the user's links: all, or those for one id. @param {string} [only] */
-function linkList(only) {
+/** A list of the user's links: all, or those for one id. @param {string} [only] @param {() => void} [onWithdrawal] */
+function linkList(only, onWithdrawal) {
   const list = element("ul", { className: "items", tabIndex: -1 });
   /** @param {Link} [newest] */
   const reload = async (newest) => {
     /** @type {{items: Link[]}} */
     const { items } = await read("links");
     const others = items.filter(({ id, link_id }) => (only ?? id) === id && link_id !== newest?.link_id);
-    const rows = [...(newest ? [newest] : []), ...others].map((link) => linkRow(link, !only, reload));
+    const rows = [...(newest ? [newest] : []), ...others].map((link) =>
+      linkRow(link, !only, () => reload().then(onWithdrawal)),
+    );
     const none = only ? "" : element("li", { className: "empty" }, "You have no links. To make one, choose “Share”.");
     redraw(list, ...(rows.length ? rows : [none]));
   };
@@ -68,7 +70,10 @@ export function share(id) {
     new Option("1 day", "1d"),
     new Option("7 days", "7d", true, true),
   );
-  const limit = element("input", { type: "number", min: "1", max: "1000000000", value: "1024", required: true });
+  const policy = quotaOf(id);
+  const free = policy ? Math.max(1, Math.floor((policy.quota - policy.used) / MIB)) : Infinity;
+  const limit = element("input", { type: "number", min: "1", max: "1000000000", required: true });
+  limit.valueAsNumber = Math.min(1024, free);
   const limitField = field("In all, up to (MiB)", limit);
   const note = paragraph("", "note");
   purpose.onchange = () => {
@@ -79,14 +84,18 @@ export function share(id) {
       : "Anyone who has the link can add files, but cannot see or replace any. They count against your space.";
   };
   purpose.onchange(new Event("change"));
-  const { list, reload } = linkList(id);
+  const submit = element("button", { className: "primary" }, "Create link");
+  const allowAnother = () => {
+    submit.disabled = false;
+  };
+  const { list, reload } = linkList(id, allowAnother);
   const form = element(
     "form",
     { className: "fields" },
     isFolder(id) && canWrite(id) ? field("People can", purpose) : "",
     field("Valid for", lifetime),
     limitField,
-    element("button", { className: "primary" }, "Create link"),
+    submit,
   );
   const create = async () => {
     const max_size = limitField.hidden ? 0 : limit.valueAsNumber * MIB;
@@ -95,7 +104,13 @@ export function share(id) {
   };
   form.onsubmit = (event) => {
     event.preventDefault();
-    create().catch(report);
+    // After a double click, the user would withdraw one link and overlook its twin.
+    submit.disabled = true;
+    create().catch((error) => {
+      allowAnother();
+      report(error);
+    });
   };
+  form.oninput = allowAnother;
   dialog(`Share ${quoted(id)}`, form, note, list);
 }

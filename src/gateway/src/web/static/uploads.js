@@ -5,7 +5,19 @@ import { whileLooking } from "./batches.js";
 import { askAboutClashes, entriesAround } from "./clashes.js";
 import { count, counted, escaped, size } from "./format.js";
 import { isFolder, nameOf, quoted, Taken } from "./names.js";
-import { box, button, changed, element, explain, icon, iconButton, paragraph, report, tray } from "./parts.js";
+import {
+  box,
+  button,
+  changed,
+  clearNotice,
+  element,
+  explain,
+  icon,
+  iconButton,
+  paragraph,
+  report,
+  tray,
+} from "./parts.js";
 import { discard, persist, sendFile, unfinished } from "./transfer.js";
 
 /** @typedef {{path: string, file: File}} Chosen a file, or a folder, whose path ends with a slash */
@@ -107,6 +119,7 @@ async function sendAll(uploads, unchanged = 0) {
   const { card, stop } = progress;
   tray.prepend(card);
   reminders.replaceChildren();
+  clearNotice();
   const timer = setInterval(() => progress.draw(), 250);
   const left = new Set(uploads);
   /** @type {string[]} */
@@ -138,7 +151,7 @@ async function sendAll(uploads, unchanged = 0) {
     return sendAll([...left]);
   });
   // Only the last success is worth keeping.
-  for (const earlier of tray.querySelectorAll(".succeeded")) earlier.remove();
+  dismissSuccesses();
   card.classList.toggle("succeeded", left.size === 0);
   card.replaceChildren(
     box(
@@ -186,6 +199,11 @@ export async function upload(chosen, folder) {
     return isNeeded ? [{ id: step.to, file, replace: step.replace }] : [];
   });
   await sendAll(uploads, all.length - wanted.length);
+}
+
+/** Removes the cards of uploads that need no more attention. */
+export function dismissSuccesses() {
+  for (const card of tray.querySelectorAll(".succeeded")) card.remove();
 }
 
 /** Names the uploads that an earlier visit has left. */

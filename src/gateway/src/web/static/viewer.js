@@ -65,5 +65,17 @@ export function showViewer(first, files, actionsFor) {
     const isZoomed = (visualViewport?.scale ?? 1) > 1;
     if (Math.abs(distance) > SWIPE && !isZoomed && stage.querySelector("img")) move(distance < 0 ? 1 : -1);
   });
+  closeWithBackButton(shown);
   move(0);
+}
+
+/** On a phone, that is the usual way to leave a photo. @param {HTMLDialogElement} shown */
+function closeWithBackButton(shown) {
+  history.pushState("viewer", "");
+  const close = () => shown.close();
+  addEventListener("popstate", close);
+  shown.addEventListener("close", () => {
+    removeEventListener("popstate", close);
+    if (history.state === "viewer") history.back();
+  });
 }

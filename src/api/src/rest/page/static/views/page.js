@@ -4,7 +4,7 @@ import { token } from "../api.js";
 import { ago, counted } from "../format.js";
 import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
 import { problems } from "../problems.js";
-import { OLD, state, update } from "../state.js";
+import { OLD, serverNow, state, update } from "../state.js";
 import { events } from "./events.js";
 import { nodes } from "./nodes.js";
 import { badge, readOnlyNote, withCode } from "./parts.js";
@@ -12,6 +12,8 @@ import { deletions, drains, repair } from "./repair.js";
 import { replicas } from "./replicas.js";
 import { signOut } from "./sign_in.js";
 import { summary } from "./summary.js";
+
+const DAY = 24 * 60 * 60 * 1000;
 
 export function page() {
   return html`${header()}
@@ -45,11 +47,24 @@ function header() {
   </header>`;
 }
 
+/**
+ * Takes a short sign-in along. The file manager keeps tokens beyond the tab, so it gets no lasting one. The token is not in the
+ * link itself, because operators copy that for their users.
+ * @param {MouseEvent} event
+ */
+function openFileManager(event) {
+  const { caller } = state;
+  const endsSoon = (caller?.expires_at ?? Infinity) * 1000 - serverNow() <= DAY;
+  if (!caller || !endsSoon || !token.get()?.startsWith("zfs_") || event.ctrlKey || event.metaKey) return;
+  event.preventDefault();
+  location.assign(`${caller.file_manager_url.replace(/\/$/, "")}/#token=${token.get()}`);
+}
+
 function navigation() {
   const { caller, denied } = state;
   if (!caller || denied) return nothing;
   return html`<nav aria-label="Other pages">
-    ${caller.file_manager_url ? html`<a href=${caller.file_manager_url}>File manager</a>` : nothing}
+    ${caller.file_manager_url ? html`<a href=${caller.file_manager_url} @click=${openFileManager}>File manager</a>` : nothing}
     ${caller.is_operator ? html`<a href="#/settings/people">People</a><a href="#/settings/policies">Policies</a>` : nothing}
   </nav>`;
 }

@@ -2,11 +2,12 @@
 
 import { revoke } from "../actions.js";
 import { change, read } from "../api.js";
-import { counted, escaped, moment, names, size } from "../format.js";
+import { counted, duration, escaped, moment, names, size } from "../format.js";
 import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
 import { state } from "../state.js";
 import { formButton, InvalidInput, parseFolder, parseSize, secret } from "./form.js";
 import { actionButton, detailsLink } from "./parts.js";
+import { editFolder } from "./policies.js";
 
 /**
  * @typedef {import("../types.d.ts").TokenRecord} Token
@@ -59,14 +60,29 @@ async function overlaps(folder, tokens) {
   ].filter(Boolean);
 }
 
-/** @param {Token[]} tokens @returns {Step} */
-const addUser = (tokens) => ({
+/** A month, unless that could be shorter than what applies already. @param {Policy[]} policies */
+function suggestedRetention(policies) {
+  const isChosen =
+    policies.some(
+      ({ prefix, keep_deleted }) => keep_deleted && (keep_deleted !== "30days" || ["", "/"].includes(prefix)),
+    ) || (state.caller?.keep_deleted_seconds ?? 0) >= 30 * 86_400;
+  return isChosen ? "" : "30d";
+}
+
+/** @param {Token[]} tokens @param {Policy[]} policies @returns {Step} */
+const addUser = (tokens, policies) => ({
   title: "Add a user",
   button: "Add the user",
   fields: [
     { name: "name", label: "Name", isRequired: true },
     { name: "folder", label: "Folder", hint: "The user sees only this folder. If it is empty, the name is used." },
     { name: "quota", label: "Quota", hint: "Such as 10 GiB. If it is empty, no quota is set." },
+    {
+      name: "keep_deleted",
+      label: "Keep deleted files for",
+      value: suggestedRetention(policies),
+      hint: `Such as 30d. If it is empty, the policy of the folder above applies, or else ${duration(state.caller?.keep_deleted_seconds ?? 0)}.`,
+    },
     { name: "role", label: "Rights", options: { client: "Read and write", viewer: "Only read" } },
     ...addressField(),
   ],
@@ -75,15 +91,19 @@ const addUser = (tokens) => ({
     if (!name) throw new InvalidInput("The user needs a name.");
     const folder = parseFolder(value("folder") || name);
     const quota = parseSize(value("quota"));
+    const keep_deleted = value("keep_deleted");
     const address = fileManager(value("address"));
     const add = async () => {
       // The quota comes first, so that no user is ever without it.
-      if (quota) await change({ method: "POST", path: ["policies"], body: { prefix: folder, quota } });
+      const body = { prefix: folder, ...(quota && { quota }), ...(keep_deleted && { keep_deleted }) };
+      if (quota || keep_deleted) await change({ method: "POST", path: ["policies"], body });
       return createLink({ name, role: value("role"), prefixes: [folder] }, address);
     };
     const warnings = await overlaps(folder, tokens);
     if (!warnings.length) return add();
     if (quota) warnings.push(`The quota of ${size(quota)} applies to the whole folder, and replaces any that it has.`);
+    if (keep_deleted)
+      warnings.push(`All its deleted files will be kept for ${escaped(keep_deleted)}, whatever applied before.`);
     const content = html`<ul>${warnings.map((warning) => html`<li>${warning}</li>`)}</ul>`;
     return { title: `Give ${name} the folder ${folder}?`, content, button: "Add the user", send: add };
   },
@@ -92,7 +112,7 @@ const addUser = (tokens) => ({
 /** @param {Token} token @returns {Step} */
 const newLink = (token) => ({
   title: `New sign-in link for ${token.name}`,
-  content: html`<p>It has the same rights, and no end date. The old link works until you revoke it.</p>`,
+  content: html`<p>It has the same rights, and no end date. The old link works until you revoke it, which also ends all that was shared with it.</p>`,
   fields: addressField(),
   button: "Create the link",
   send: (value) => createLink(token, fileManager(value("address"))),
@@ -124,17 +144,21 @@ const invite = () => ({
 const validity = ({ created_at, expires_at }) =>
   `since ${moment(created_at)}${expires_at ? `, until ${moment(expires_at)}` : ""}`;
 
-/** @param {Token} token @param {Policy[]} policies */
-function person(token, policies) {
+/** @param {Token} token @param {Token[]} users @param {Policy[]} policies */
+function person(token, users, policies) {
+  const namesakes = users.filter(({ name }) => name === token.name);
+  const number = namesakes.length > 1 ? `sign-in ${namesakes.indexOf(token) + 1} of ${namesakes.length}, ` : "";
+  const [folder, ...otherFolders] = token.prefixes;
   const places = token.prefixes.map((prefix) => {
     const policy = policies.find((one) => one.prefix === prefix && one.quota > 0);
     return escaped(prefix) + (policy ? ` (${size(policy.used_bytes)} of ${size(policy.quota)})` : "");
   });
   return html`<li>
-    <div><strong>${escaped(token.name)}</strong> ${RIGHTS[token.role]}: ${places.join(", ") || "all files"}<small>${validity(token)}</small></div>
+    <div><strong>${escaped(token.name)}</strong> ${RIGHTS[token.role]}: ${places.join(", ") || "all files"}<small>${number}${validity(token)}</small></div>
     <div class="buttons">
       ${token.role === "operator" ? nothing : formButton("New link", () => newLink(token), token.name)}
-      ${actionButton("Revoke", revoke(token), token.name)}
+      ${folder && !otherFolders.length ? formButton("Quota", () => editFolder(folder, policies), token.name) : nothing}
+      ${actionButton("Revoke", revoke(token, namesakes.length - 1), token.name)}
     </div>
   </li>`;
 }
@@ -160,8 +184,8 @@ export function people(tokens, policies) {
   const machines = sorted.filter(({ role, uses_left }) => uses_left || ["joined node", "node"].includes(role));
   return html`
     ${state.cluster?.auth_is_off ? html`<p class="error">Authentication is off, so everybody may do everything, whatever this list says.</p>` : nothing}
-    <div class="title"><h3>Users</h3>${formButton("Add a user", () => addUser(users))}</div>
-    ${users.length ? html`<ul class="records">${users.map((token) => person(token, policies))}</ul>` : html`<p class="empty">There are none yet.</p>`}
+    <div class="title"><h3>Users</h3>${formButton("Add a user", () => addUser(users, policies))}</div>
+    ${users.length ? html`<ul class="records">${users.map((token) => person(token, users, policies))}</ul>` : html`<p class="empty">There are none yet.</p>`}
     <div class="title"><h3>Volunteers</h3>${formButton("Invite a volunteer", invite)}</div>
     ${machines.length ? html`<ul class="records">${machines.map(volunteer)}</ul>` : html`<p class="empty">There are none yet.</p>`}
     <p class="note">Clients with certificates, or with tokens of an identity provider, are not listed.</p>`;

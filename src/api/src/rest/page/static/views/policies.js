@@ -132,6 +132,12 @@ function edit(policy) {
   };
 }
 
+/** Edits the policy of a folder, which may have none yet. @param {string} prefix @param {Policy[]} all */
+export function editFolder(prefix, all) {
+  const none = { ...UNSET, prefix, files: 0, used_bytes: 0, is_pending: false, is_lifecycle_rule: false };
+  return edit(all.find((policy) => policy.prefix === prefix) ?? none);
+}
+
 /** @param {Policy} policy @returns {Step} */
 const removal = (policy) => ({
   title: `Remove the policy for ${titleOf(policy.prefix)}`,
