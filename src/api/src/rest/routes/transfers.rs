@@ -198,6 +198,8 @@ fn for_reader(mut node: NodeRecord) -> NodeRecord {
         addresses: node.addresses,
         capabilities: node.capabilities,
         status: node.status,
+        // The description of the API demands a valid time.
+        registered_at: node.registered_at,
         is_neighbour: node.is_neighbour,
         ..NodeRecord::default()
     }
