@@ -173,9 +173,20 @@ async fn assert_http_upload_is_shared(
         .post(format!("{}/api/links", writing.http()))
         .json(&json!({"id": id}));
     let link: Value = create_link.send().await.unwrap().json().await.unwrap();
-    let get_range = http
-        .get(format!("{}{}", reading.http(), link["path"].as_str().unwrap()))
-        .header("Range", "bytes=1000000-4999999");
+    let path = link["path"].as_str().unwrap();
+    let mut url = format!("{}{path}", reading.http());
+    // A released gateway would not notice the withdrawal of such a link, so it must refuse it.
+    if link["link_id"].is_string() {
+        assert_eq!(http.get(&url).send().await.unwrap().status(), 403);
+        let own = http
+            .get(format!("{}{path}", writing.http()))
+            .send()
+            .await
+            .unwrap();
+        assert!(own.bytes().await.unwrap() == content);
+        url = format!("{}/files/{id}", reading.http());
+    }
+    let get_range = http.get(url).header("Range", "bytes=1000000-4999999");
     let range = get_range.send().await.unwrap();
     assert_eq!(range.status(), 206, "{range:?}");
     assert!(range.bytes().await.unwrap() == content[1_000_000..5_000_000]);

@@ -54,7 +54,26 @@ fn link_yields_its_authors_token_until_it_expires() {
 
     let failure = open_at(EXPIRES_AT).unwrap_err();
     assert_eq!(failure.code, Code::AccessDenied);
-    assert_eq!(failure.message, "the link has expired; ask for a new one");
+    assert_eq!(failure.message, "This link has expired. Ask for a new one.");
+}
+
+#[test]
+fn listed_link_names_its_record_and_passes_as_no_other_secret() {
+    let listed = secrets().listed_link("12ab", Some(&token()), EXPIRES_AT).unwrap();
+    let opened = secrets()
+        .open_listed_link(&listed, EXPIRES_AT - 1)
+        .unwrap()
+        .unwrap();
+    assert_eq!((opened.id.as_str(), opened.token), ("12ab", Some(token())));
+    assert!(secrets().open_listed_link(&listed, EXPIRES_AT).is_err());
+    assert!(secrets().open_link(&listed, &GRANT, 0).is_err());
+
+    let upload = secrets().seal_upload("12ab", b"name").unwrap();
+    assert_eq!(secrets().open_upload("12ab", &upload).unwrap(), b"name");
+    assert_eq!(secrets().open_upload("12a", &upload), None);
+    for other in [link(), upload] {
+        assert!(secrets().open_listed_link(&other, 0).unwrap().is_none());
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zephyrfs_client::proxy::{Condition, Ending, NameRules};
-use zephyrfs_client::{Cause, Token};
+use zephyrfs_client::{ApiError, Cause, Token};
 use zephyrfs_proto::rest::{CreateLinkRequest, LinkOperation, LinkRecord};
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
@@ -35,6 +35,9 @@ const METHODS: [(&str, LinkOperation); 4] = [
 ];
 
 const HOUR: i64 = 3_600;
+
+/// The data version from which coordinators have records of links.
+const FIRST_WITH_RECORDS: u32 = 16;
 
 pub(super) fn add_routes(routes: RouteTable) -> RouteTable {
     let fields = ["id", "method", "expires_in", "version", "max_size", "unlisted"];
@@ -224,10 +227,11 @@ async fn create(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         match files.api().create_link(&link).await {
             Ok(record) => return OwnLink::listed(&gateway, record, token.as_ref()).map(Json),
             // The cluster is not upgraded yet, or the author has too many links. Programs get a link all the same.
-            Err(error)
-                if !is_for_folder
-                    && (error.status() == Some(StatusCode::CONFLICT)
-                        || error.cause() == Some(Cause::UnknownRoute)) => {}
+            Err(error) if !is_for_folder && cannot_record(&error) => {
+                // Until the upgrade, the gateways of 0.18 must be able to open it.
+                let status = files.look_up(files.api().cluster_status()).await?;
+                content = content.filter(|_| status.data_version >= FIRST_WITH_RECORDS);
+            }
             Err(error) => return Err(error.into()),
         }
     } else if seconds >= 2 * HOUR {
@@ -235,6 +239,10 @@ async fn create(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         expires_at -= expires_at % HOUR;
     }
     OwnLink::unlisted(&gateway, link, content, token.as_ref(), expires_at).map(Json)
+}
+
+fn cannot_record(error: &ApiError) -> bool {
+    error.status() == Some(StatusCode::CONFLICT) || error.cause() == Some(Cause::UnknownRoute)
 }
 
 /// A folder that consists only of its files has no entry, whose deletion would end the link.
