@@ -21,6 +21,8 @@ const has = (one) => labels(one).some((label) => label?.replace(/\\s+/g, " ").tr
 const isUsable = (one) => one.checkVisibility() && !one.disabled && !one.ariaBusy;
 return [...top.querySelectorAll(arguments[0])].find((one) => isUsable(one) && has(one));
 """
+# A viewer that is closed goes back in the history, which takes a moment.
+IS_SETTLED = 'return history.state !== "viewer" || Boolean(document.querySelector(".viewer[open]"))'
 SIZES = {"desktop": (1200, 760), "phone": (375, 700)}
 
 
@@ -59,6 +61,7 @@ class Page(webdriver.Chrome):
         """Uses controls with the keyboard."""
         for label in labels:
             self.use(label, "a, button", lambda control: control.send_keys(Keys.ENTER))
+            self.until(lambda: self.execute_script(IS_SETTLED), "the step back")
 
     def tick(self, *names):
         for name in names:

@@ -89,9 +89,16 @@ def test_moving_by_choosing_and_by_dragging(page, user):
     ]
 
     page.lists("inbox", "c.txt")
-    target, source = page.all("tbody .size")
-    dragging = ActionChains(page).click_and_hold(source).move_by_offset(0, -10).move_to_element(target)
-    dragging.move_by_offset(-5, 0).move_by_offset(-5, 0).release().perform()
+
+    def drag():
+        target, source = page.all("tbody .size")
+        dragging = ActionChains(page).click_and_hold(source).move_by_offset(0, -10).move_to_element(target)
+        dragging.move_by_offset(-5, 0).move_by_offset(-5, 0).release().perform()
+        return True
+
+    # The rows are drawn again when their health changes.
+    page.shows("healthy")
+    page.until(drag)
     page.shows("Moved 1 file.")
     assert user.content("inbox/c.txt") == b"c.txt"
     page.press("Undo")

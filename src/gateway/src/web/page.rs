@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
-use axum::response::Redirect;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::get;
 
+use crate::failure::Result;
+use crate::files::Conditions;
 use crate::gateway::Gateway;
 
 /// Without a policy for trusted types, the page cannot turn any text into markup.
@@ -42,10 +45,20 @@ pub(super) fn router() -> Router<Arc<Gateway>> {
         let kind = mime_guess::from_path(path).first_raw().unwrap_or("text/html");
         router = router.route(
             path,
-            get(async move || (HEADERS, [("content-type", kind)], content)),
+            get(async move |request: HeaderMap| respond(kind, content, &request)),
         );
     }
     router
+}
+
+/// A browser that has the file gets only a confirmation, which matters on a metered line.
+fn respond(content_type: &'static str, content: &'static str, request: &HeaderMap) -> Result<Response> {
+    let hash = blake3::hash(content.as_bytes()).to_hex();
+    let tag = [("etag", format!("\"{hash}\""))];
+    if !Conditions::of(request, "").check_read(&hash, 0)? {
+        return Ok((StatusCode::NOT_MODIFIED, HEADERS, tag).into_response());
+    }
+    Ok((HEADERS, tag, [("content-type", content_type)], content).into_response())
 }
 
 async fn status(State(gateway): State<Arc<Gateway>>) -> Redirect {

@@ -72,3 +72,19 @@ async fn every_route_refuses_the_parameters_that_it_would_ignore() {
         }
     }
 }
+
+#[tokio::test]
+async fn unchanged_file_of_the_page_is_not_sent_again() {
+    let offline = OfflineGateway::new();
+    let app = router(Arc::clone(&offline.gateway)).with_state(Arc::clone(&offline.gateway));
+    let get = async |known: &str| {
+        let request = Request::get("/page/main.js").header("if-none-match", known);
+        app.clone()
+            .oneshot(request.body(Body::empty()).unwrap())
+            .await
+            .unwrap()
+    };
+    let first = get("\"other\"").await;
+    assert_eq!(first.status(), 200);
+    assert_eq!(get(first.headers()["etag"].to_str().unwrap()).await.status(), 304);
+}

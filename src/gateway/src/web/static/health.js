@@ -53,7 +53,7 @@ function update(id, label) {
 
 /**
  * @param {import("./api.js").Entry} entry
- * @param {boolean} isFresh the list is read again every few seconds. An older one must not say "healthy".
+ * @param {boolean} isFresh the list is read again at least once a minute. An older one must not say "healthy".
  */
 export function healthLabel({ id, copies, size, target }, isFresh) {
   if (isFolder(id) || target !== undefined || (copies && !isFresh) || size === 0) return "";

@@ -41,7 +41,9 @@ import { showLinks } from "./sharing.js";
 import { dismissSuccesses, picker, remindOfUnfinished, uploadButton } from "./uploads.js";
 import { showViewer } from "./viewer.js";
 
+/** A longer list is read more rarely, so that an open page costs little traffic. */
 const REFRESH_MS = 10_000;
+const REFRESH_MS_PER_ENTRY = 60;
 const SEARCH_DELAY_MS = 350;
 
 /** The actions on the folder that have buttons of their own on a wide screen. */
@@ -259,6 +261,7 @@ const refreshIfCheap = () => !document.hidden && (isRefreshed || problem.textCon
 document.addEventListener("visibilitychange", refreshIfCheap);
 await refresh();
 for (;;) {
-  await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
+  const pause = isRefreshed ? Math.max(REFRESH_MS, listing.entries.length * REFRESH_MS_PER_ENTRY) : REFRESH_MS;
+  await new Promise((resolve) => setTimeout(resolve, pause));
   await refreshIfCheap();
 }
