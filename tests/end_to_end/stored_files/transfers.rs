@@ -31,11 +31,12 @@ async fn files_and_folders_are_stored_and_read_back() {
     let again = network.put("large", &["--durability", "3"]).await;
     assert_eq!(network.holders(&chunks[1]), [0, 1, 2]);
     if again["sent"] != 4 << 20 {
-        // The node noticed the loss too. Either a repair came first, or its inventory overtook the new copy, which was sent again.
+        // A node has reported its loss too. Either a repair came first, or the report overtook the new copy, which was sent again.
         assert!(again["sent"] == 0 || again["sent"] == 8 << 20, "{again}");
-        until("the node has reported the loss", async || {
-            let mut log = network.stores[0].log().into_iter();
-            log.find(|line| line.contains(r#""missing":1"#))
+        until("a node has reported its loss", async || {
+            // It does that in an inventory, or for the single chunk that it was asked for.
+            let mut log = [0, 1].into_iter().flat_map(|number| network.stores[number].log());
+            log.find(|line| line.contains(r#""missing":1"#) || line.contains("A chunk is missing"))
         })
         .await;
     }
