@@ -55,6 +55,16 @@ def test_link_follows_a_replacement_but_ends_with_a_deletion_or_a_move(user):
     assert requests.get(moved).status_code == 404
 
 
+def test_archive_breaks_off_when_its_link_is_withdrawn(user):
+    for name in ("a", "b"):
+        user.put(f"album/{name}", bytes(64 * MIB))
+    link = user.share("album/")
+    with requests.get(user.url + link["path"], stream=True) as response:
+        user.call("DELETE", f"/api/links/{link['link_id']}").raise_for_status()
+        with pytest.raises(requests.exceptions.ChunkedEncodingError):
+            b"".join(response.iter_content(MIB))
+
+
 def test_links_permit_nothing_else(network, gateway, user):
     for name in ("shared/a", "shared-private/a", "private"):
         user.put(name, b"old")

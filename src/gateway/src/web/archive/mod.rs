@@ -40,7 +40,7 @@ const MAX_FORM: usize = 4 << 20;
 const SMALL_FILE: u64 = 128 << 10;
 const FILES_AHEAD: usize = 8;
 
-/// Entries that are listed at a time. A link is checked again for each page.
+/// Entries that are listed at a time.
 const PAGE: usize = 200;
 
 /// Memory for a page and for the files that are read ahead.
@@ -254,7 +254,11 @@ impl Archiver {
             let modified = entry.modified.div_euclid(1_000);
             match (content, entry.target) {
                 (Some(content), _) => match content.await.map_err(Failure::internal)? {
-                    Ok(content) => self.zip.add_file(name, modified, content).await?,
+                    Ok(content) => {
+                        // A slow reader must not get files after its link has ended.
+                        self.visitor.confirm().await?;
+                        self.zip.add_file(name, modified, content).await?;
+                    }
                     Err(failure) if matches!(failure.code, Code::NoSuchKey | Code::InvalidObjectState) => {
                         self.note(&entry.id, &failure.for_people())?;
                     }
