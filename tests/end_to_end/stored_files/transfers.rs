@@ -27,16 +27,21 @@ async fn files_and_folders_are_stored_and_read_back() {
     flip_bit(&network.stores[1].chunks()[&chunks[0]]);
     let again = network.put("large", &["--durability", "3"]).await;
     assert_eq!(again["sent"], 4 << 20, "only the damaged copy");
+    // The inventory that a loss causes may end after the new copy has arrived, and then counts nothing as missing.
+    let reports = || {
+        let is_report =
+            |line: &String| line.contains("Inventory sent") || line.contains("A chunk is missing");
+        network.stores[0].log().into_iter().filter(is_report).count()
+    };
+    let earlier_reports = reports();
     fs::remove_file(&network.stores[0].chunks()[&chunks[1]]).unwrap();
     let again = network.put("large", &["--durability", "3"]).await;
     assert_eq!(network.holders(&chunks[1]), [0, 1, 2]);
     if again["sent"] != 4 << 20 {
-        // A node has reported its loss too. Either a repair came first, or the report overtook the new copy, which was sent again.
+        // The node noticed the loss too. Either a repair came first, or its report overtook the new copy, which was sent again.
         assert!(again["sent"] == 0 || again["sent"] == 8 << 20, "{again}");
-        until("a node has reported its loss", async || {
-            // It does that in an inventory, or for the single chunk that it was asked for.
-            let mut log = [0, 1].into_iter().flat_map(|number| network.stores[number].log());
-            log.find(|line| line.contains(r#""missing":1"#) || line.contains("A chunk is missing"))
+        until("the node has noticed the loss", async || {
+            (reports() > earlier_reports).then_some(())
         })
         .await;
     }
