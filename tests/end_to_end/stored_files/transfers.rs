@@ -7,6 +7,36 @@ use zephyrfs_tests::until;
 
 use super::{StorageNetwork, chunk_ids, flip_bit, random, run_client};
 
+/// Spoils a node's copy of a chunk of 4 MiB, and stores the file `large` again.
+async fn assert_put_replaces_one_copy(
+    network: &StorageNetwork,
+    node: usize,
+    chunk: &str,
+    spoil: impl FnOnce(&std::path::Path),
+) {
+    // The inventory that a loss causes may end after the new copy has arrived, and then counts nothing as missing.
+    let reports = || {
+        let is_report =
+            |line: &String| line.contains("Inventory sent") || line.contains("A chunk is missing");
+        network.stores[node].log().into_iter().filter(is_report).count()
+    };
+    let earlier_reports = reports();
+    let path = &network.stores[node].chunks()[chunk];
+    let content = fs::read(path).unwrap();
+    spoil(path);
+    let again = network.put("large", &["--durability", "3"]).await;
+    assert_eq!(network.holders(chunk), [0, 1, 2]);
+    assert!(fs::read(path).unwrap() == content);
+    if again["sent"] != 4 << 20 {
+        // The node noticed the loss too. Either a repair came first, or its report overtook the new copy, which was sent again.
+        assert!(again["sent"] == 0 || again["sent"] == 8 << 20, "{again}");
+        until("the node has noticed the loss", async || {
+            (reports() > earlier_reports).then_some(())
+        })
+        .await;
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn files_and_folders_are_stored_and_read_back() {
     let network = StorageNetwork::start(3).await;
@@ -24,27 +54,8 @@ async fn files_and_folders_are_stored_and_read_back() {
     let again = network.put("large", &[]).await;
     assert_eq!(again["sent"], 0, "the nodes have all chunks");
     let chunks = chunk_ids(&large, 4 << 20);
-    flip_bit(&network.stores[1].chunks()[&chunks[0]]);
-    let again = network.put("large", &["--durability", "3"]).await;
-    assert_eq!(again["sent"], 4 << 20, "only the damaged copy");
-    // The inventory that a loss causes may end after the new copy has arrived, and then counts nothing as missing.
-    let reports = || {
-        let is_report =
-            |line: &String| line.contains("Inventory sent") || line.contains("A chunk is missing");
-        network.stores[0].log().into_iter().filter(is_report).count()
-    };
-    let earlier_reports = reports();
-    fs::remove_file(&network.stores[0].chunks()[&chunks[1]]).unwrap();
-    let again = network.put("large", &["--durability", "3"]).await;
-    assert_eq!(network.holders(&chunks[1]), [0, 1, 2]);
-    if again["sent"] != 4 << 20 {
-        // The node noticed the loss too. Either a repair came first, or its report overtook the new copy, which was sent again.
-        assert!(again["sent"] == 0 || again["sent"] == 8 << 20, "{again}");
-        until("the node has noticed the loss", async || {
-            (reports() > earlier_reports).then_some(())
-        })
-        .await;
-    }
+    assert_put_replaces_one_copy(&network, 1, &chunks[0], flip_bit).await;
+    assert_put_replaces_one_copy(&network, 0, &chunks[1], |path| fs::remove_file(path).unwrap()).await;
 
     let folder = network.path("folder");
     fs::create_dir_all(folder.join("a/b")).unwrap();
