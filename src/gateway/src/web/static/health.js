@@ -47,7 +47,9 @@ function update(id, label) {
       doubts.delete(id);
       return;
     }
-    fill(label, await stateOf(id).catch(() => "unknown"));
+    const state = await stateOf(id).catch(() => "unknown");
+    // A large folder is not checked again, so only the list itself may say "healthy".
+    fill(label, state === "healthy" ? "" : state);
   });
 }
 

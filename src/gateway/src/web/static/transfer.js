@@ -24,7 +24,7 @@ import {
  * @property {(reason: string) => void} wait gets why the transfer waits, or an empty text when it goes on
  */
 
-/** @typedef {{upload: string, id: string, begunAt: number}} Unfinished */
+/** @typedef {{upload: string, id: string}} Unfinished */
 
 /** Largest file that is first tried with one request. */
 const SMALL = 8 << 20;
@@ -137,7 +137,7 @@ async function open({ id, file }, key) {
     return { upload, ...(await read("uploads", { upload })) };
   }
   const begun = await post("uploads", { id, size: file.size, modified: file.lastModified, type: file.type });
-  localStorage.setItem(key, JSON.stringify({ upload: begun.upload, id, begunAt: Date.now() }));
+  localStorage.setItem(key, JSON.stringify({ upload: begun.upload, id }));
   return begun;
 }
 
