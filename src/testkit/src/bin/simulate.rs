@@ -9,7 +9,7 @@ use std::thread;
 use clap::Parser;
 use tracing_subscriber::EnvFilter;
 use zephyrfs_testkit::simulation::{EVENTS, shrink, simulate};
-use zephyrfs_testkit::story::{Kind, Plan};
+use zephyrfs_testkit::story::{Kind, Plan, hash};
 
 /// Plays random stories in a simulated storage network, and prints those that fail. RUST_LOG shows the logs of all programs
 #[derive(Parser)]
@@ -30,6 +30,9 @@ struct Arguments {
     /// Leave out the events that a failure does not need, and print the story
     #[arg(long)]
     shrink: bool,
+    /// Print a digest of each story's commands. Equal digests in two builds show that a change has altered no decision
+    #[arg(long)]
+    digest: bool,
 }
 
 impl Arguments {
@@ -49,7 +52,10 @@ impl Arguments {
             .with_env_filter(EnvFilter::builder().from_env_lossy())
             .without_time()
             .finish();
-        let (report, _) = tracing::subscriber::with_default(log, || simulate(&plan));
+        let (report, commands) = tracing::subscriber::with_default(log, || simulate(&plan));
+        if self.digest {
+            println!("seed {seed}: {}", hash(format!("{commands:?}").as_bytes()));
+        }
         let nodes = if plan.is_foreign { "foreign nodes" } else { "nodes" };
         let title = format!(
             "seed {seed}, {} {nodes}, factor {}, {:?}",
