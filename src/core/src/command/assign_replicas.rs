@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::copies::{COUNTED_STATES, NewTask, count, count_towards_target, is_readable};
+use super::copies::{COUNTED_STATES, NewTask, is_readable, strength_in, strength_towards_target};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId};
@@ -129,12 +129,13 @@ impl AssignReplicas {
             Some(CopyState::Stored | CopyState::Deleting) => false,
             Some(CopyState::Missing) | None if copy.reason == TaskReason::Extra => {
                 let is_steady = |node: &NodeRow| node.keeps_copies() && !node.disk.terms.may_sleep();
-                count(row, &COUNTED_STATES, view, is_steady) < steady_copies(row.wanted(self.wanted as usize))
+                strength_in(row, &COUNTED_STATES, view, is_steady)
+                    < steady_copies(row.wanted(self.wanted as usize))
                     && has_source(row, target, &[CopyState::Stored], view)
             }
             Some(CopyState::Missing) | None => {
                 let sources = [CopyState::Stored, CopyState::Assigned, CopyState::Missing];
-                count_towards_target(row, view, copy.replaces.as_ref(), context)
+                strength_towards_target(row, view, copy.replaces.as_ref(), context)
                     < row.wanted(self.wanted as usize)
                     && has_source(row, target, &sources, view)
             }
@@ -171,11 +172,10 @@ fn overwrites_other_content(chunk: &ChunkId, target: &NodeId, view: &View) -> bo
     }
 }
 
-/// Returns true if another node than the target can provide the chunk.
+/// Returns true if other nodes than the target can provide the chunk.
 fn has_source(row: &ChunkRow, target: &NodeId, states: &[CopyState], view: &View) -> bool {
-    row.replicas.iter().any(|replica| {
-        replica.node != *target && states.contains(&replica.state) && is_readable(&replica.node, view)
-    })
+    row.strength(|copy| copy.node != *target && states.contains(&copy.state) && is_readable(&copy.node, view))
+        > 0
 }
 
 /// Returns true if every other copy of the `other` content is in doubt, or about to be overwritten too.

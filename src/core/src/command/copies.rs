@@ -25,19 +25,16 @@ pub(super) fn is_unregistered(id: &NodeId, view: &View) -> bool {
     view.nodes.get(id).is_none_or(|node| node.is_removed())
 }
 
-/// Returns the number of copies in one of these states on nodes that match `filter`.
-pub(super) fn count(
+/// Returns the strength of the copies in one of these states on nodes that match `filter`.
+pub(super) fn strength_in(
     chunk: &ChunkRow,
     states: &[CopyState],
     view: &View,
     filter: impl Fn(&NodeRow) -> bool,
 ) -> usize {
-    chunk
-        .replicas
-        .iter()
-        .filter(|replica| states.contains(&replica.state))
-        .filter(|replica| view.nodes.get(&replica.node).is_some_and(|node| filter(node)))
-        .count()
+    chunk.strength(|copy| {
+        states.contains(&copy.state) && view.nodes.get(&copy.node).is_some_and(|node| filter(node))
+    })
 }
 
 /// Returns true if a node may have a chunk although no current confirmation says so: it confirms nothing or may run under a new id,
@@ -68,14 +65,21 @@ pub(super) fn make_room(
     mut on_removed: impl FnMut(NodeId),
 ) -> bool {
     let limit = limit as usize;
-    if count(row, &COUNTED_STATES, view, |node| !node.is_removed()) >= limit {
+    let takes_room = |copy: &&ChunkCopy| copy.state.counts() && !is_unregistered(&copy.node, view);
+    if row.replicas.iter().filter(takes_room).count() >= limit {
         return false;
     }
     while row.copies() >= limit {
-        let stored = count(row, &[CopyState::Stored], view, |_| true);
+        let is_dispensable = |node: &NodeId| {
+            row.strength(|other| {
+                other.state == CopyState::Stored
+                    && other.node != *node
+                    && view.nodes.contains_key(&other.node)
+            }) > 0
+        };
         let is_removable = |replica: &ChunkCopy| match replica.state {
             CopyState::Assigned | CopyState::Fetching => is_unregistered(&replica.node, view),
-            CopyState::Stored => stored > 1 && is_unregistered(&replica.node, view),
+            CopyState::Stored => is_unregistered(&replica.node, view) && is_dispensable(&replica.node),
             CopyState::Deleting | CopyState::Missing => false,
         };
         let Some(removable) = row.replicas.iter().position(is_removable) else {
@@ -86,16 +90,16 @@ pub(super) fn make_room(
     true
 }
 
-/// Returns the number of copies that count towards the target: stored ones on nodes that are available or expected
+/// Returns the strength of the copies that count towards the target: stored ones on nodes that are available or expected
 /// back, and assigned ones on nodes that accept them. A copy on the node `except` does not count.
-pub(super) fn count_towards_target(
+pub(super) fn strength_towards_target(
     row: &ChunkRow,
     view: &View,
     except: Option<&NodeId>,
     context: &Context,
 ) -> usize {
     let only_http = context.tracks_copies() && drains_verifiable_copy(row, view);
-    let counts = |replica: &&ChunkCopy| {
+    let counts = |replica: &ChunkCopy| {
         let node = view
             .nodes
             .get(&replica.node)
@@ -107,18 +111,24 @@ pub(super) fn count_towards_target(
         });
         is_counted && except != Some(&replica.node)
     };
-    row.replicas.iter().filter(counts).count()
+    row.strength(counts)
 }
 
-/// Returns the number of copies that justify the deletion of others.
-pub(super) fn count_proven(row: &ChunkRow, view: &View, context: &Context) -> usize {
-    count(row, &[CopyState::Stored], view, |node| {
-        is_proven_on(node, row, context)
+/// Returns the strength of the copies that justify the deletion of others. A copy on the node `except` does not count.
+pub(super) fn proven_strength(
+    row: &ChunkRow,
+    except: Option<&NodeId>,
+    view: &View,
+    context: &Context,
+) -> usize {
+    row.strength(|copy| {
+        let node = view.nodes.get(&copy.node).filter(|_| except != Some(&copy.node));
+        copy.state == CopyState::Stored && node.is_some_and(|node| is_proven_on(node, row, context))
     })
 }
 
 /// Returns true if a stored copy on the node justifies the deletion of others.
-pub(super) fn is_proven_on(node: &NodeRow, row: &ChunkRow, context: &Context) -> bool {
+fn is_proven_on(node: &NodeRow, row: &ChunkRow, context: &Context) -> bool {
     if context.requires_proof() {
         node.proves_copy(row.created_at)
     } else {
@@ -143,7 +153,9 @@ pub(super) fn is_leaving(node: &NodeRow, context: &Context) -> bool {
 pub(super) fn is_stored(file: &FileRow, view: &View, context: &Context) -> bool {
     file.chunks.iter().enumerate().all(|(position, chunk)| {
         let row = view.chunks.get(&chunk.id);
-        row.map_or(position >= PAGE, |row| count_proven(row, view, context) > 0)
+        row.map_or(position >= PAGE, |row| {
+            proven_strength(row, None, view, context) > 0
+        })
     })
 }
 
@@ -262,9 +274,7 @@ pub(super) fn remember_losses(mutations: &mut [Mutation], view: &View) {
                 view.referenced_chunk(id)
                     .is_some_and(|old| old.hash == row.hash && old.was_stored())
             };
-            row.is_lost = row.is_referenced()
-                && row.nodes_in(CopyState::Stored).next().is_none()
-                && (row.is_lost || was_stored());
+            row.is_lost = row.is_referenced() && row.stored_strength() == 0 && (row.is_lost || was_stored());
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::copies::{can_be_verified, count_proven, is_unregistered};
+use super::copies::{can_be_verified, is_unregistered, proven_strength};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId};
@@ -68,7 +68,7 @@ impl ForgetReplicas {
                 }
                 Some(CopyState::Deleting) | None => false,
             };
-            let stored = count_proven(known, view, context);
+            let stored = proven_strength(known, Some(node), view, context);
             if is_forgettable && stored >= known.wanted(self.wanted as usize).max(1) {
                 let row = changed.entry(chunk.clone()).or_insert_with(|| known.clone());
                 row.replicas.retain(|replica| replica.node != *node);

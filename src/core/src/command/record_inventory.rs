@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::copies::{count_proven, make_room, put_or_delete};
+use super::copies::{make_room, proven_strength, put_or_delete};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, ContentHash, NodeId};
@@ -291,7 +291,7 @@ impl RecordInventory {
     ) -> Option<ChunkRow> {
         let was_drained = node.is_drained() && row.is_referenced();
         // Otherwise the state is older than the disk.
-        let is_replaceable = || !context.requires_proof() || count_proven(row, view, context) > 0;
+        let is_replaceable = || !context.requires_proof() || proven_strength(row, None, view, context) > 0;
         // Only a verification shows that the other copies are good, so the drain continues.
         let is_verifiable = context.tracks_copies() && node.kind().verifies();
         if was_drained && !is_verifiable && (row.copy_on(&self.node).is_some() || is_replaceable()) {

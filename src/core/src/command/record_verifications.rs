@@ -234,11 +234,15 @@ impl RecordVerifications {
         };
         // Nodes behind one address count once, and not at all if it is the address of the copy to give up.
         let mut addresses = BTreeSet::from_iter(leaving.serves_reads().then(|| leaving.endpoint()));
-        let others = row
-            .nodes_in(CopyState::Stored)
-            .filter(|other| *other != id)
-            .filter_map(|other| view.nodes.get_key_value(other));
-        let good = others.filter(|(other, node)| {
+        let good = row.strength(|copy| {
+            let other = &copy.node;
+            let Some(node) = view
+                .nodes
+                .get(other)
+                .filter(|_| other != id && copy.state == CopyState::Stored)
+            else {
+                return false;
+            };
             if !counts(node, row.created_at) {
                 return false;
             }
@@ -246,11 +250,11 @@ impl RecordVerifications {
                 return !leaving.kind().can_be_verified();
             }
             // A verifier may read its own copy from its disk, which says nothing about its address.
-            let is_untested = context.knows_routes() && **other == self.node && node.disk.reach.failures > 0;
+            let is_untested = context.knows_routes() && *other == self.node && node.disk.reach.failures > 0;
             let is_distinct = context.knows_routes() && node.proves_its_id();
             result.good.contains(other) && !is_untested && (is_distinct || addresses.insert(node.endpoint()))
         });
-        good.count() >= row.wanted(self.wanted as usize).max(1)
+        good >= row.wanted(self.wanted as usize).max(1)
             && row.state_on(id).is_some_and(|state| state != CopyState::Deleting)
             && (leaving.serves_reads() || leaving.drain().is_some())
             && !leaving.disk.may_be_foreign(row.created_at)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::TaskRef;
-use super::copies::{can_be_verified, count_proven, put_or_delete};
+use super::copies::{can_be_verified, proven_strength, put_or_delete};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::ChunkId;
@@ -50,7 +50,7 @@ impl StartDeletions {
             // Copies that are being deleted do not count.
             let is_spare = !row.is_referenced()
                 || !can_be_verified(row, view, context)
-                    && count_proven(row, view, context) >= row.wanted(self.wanted as usize).max(1);
+                    && proven_strength(row, None, view, context) >= row.wanted(self.wanted as usize).max(1);
             if is_spare {
                 started += 1;
                 let told = TaskRow {

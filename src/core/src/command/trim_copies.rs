@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::copies::{
-    NewTask, can_be_verified, count_proven, delete_copies, has_counterpart, is_proven_on, is_readable,
-};
+use super::copies::{NewTask, can_be_verified, delete_copies, has_counterpart, is_readable, proven_strength};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId};
@@ -114,20 +112,10 @@ impl TrimCopies {
 
     /// Returns true if the node has a copy and can get the task, and enough other copies are available.
     fn can_spare(&self, row: &ChunkRow, node: &NodeId, view: &View, context: &Context) -> bool {
-        let Some(state) = row.copy_on(node).map(|replica| replica.state) else {
-            return false;
-        };
-        let proven = count_proven(row, view, context);
-        let is_proven = view
-            .nodes
-            .get(node)
-            .is_some_and(|node| is_proven_on(node, row, context));
-        let others = match state {
-            CopyState::Deleting => return false,
-            CopyState::Assigned | CopyState::Fetching | CopyState::Missing => proven,
-            CopyState::Stored => proven - usize::from(is_proven),
-        };
-        !can_be_verified(row, view, context)
+        let others = proven_strength(row, Some(node), view, context);
+        row.state_on(node)
+            .is_some_and(|state| state != CopyState::Deleting)
+            && !can_be_verified(row, view, context)
             && is_readable(node, view)
             && others >= row.wanted(self.wanted as usize).max(1)
     }

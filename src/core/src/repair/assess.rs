@@ -1,6 +1,6 @@
 //! Determines which copies a chunk lacks.
 
-use super::{NodeLookup, Reason, Standing};
+use super::{NodeLookup, Reason, Standing, strength_by};
 use crate::id::NodeId;
 use crate::placement::PRESENT_COPIES;
 use crate::row::{ChunkCopy, ChunkRow, CopyState, DesiredState, NodeRow, NodeStatus, TaskReason};
@@ -79,7 +79,7 @@ pub fn assess(
     } else {
         Millis::new(0)
     };
-    let is_enough = health.proven.len() >= policy.wanted.max(1);
+    let is_enough = chunk.strength_on(&health.proven) >= policy.wanted.max(1);
     let only_http = drains_verifiable_copy(chunk, nodes);
     let can_replace =
         |id: &NodeId| !only_http || nodes.node(id).is_none_or(|node| node.kind().can_be_verified());
@@ -133,9 +133,9 @@ pub fn assess(
     let is_abandoned =
         !chunk.was_stored() && chunk.nodes_in(CopyState::Missing).count() >= MAX_FAILED_TARGETS;
     if health.has_source && !is_abandoned {
-        health.missing = policy.wanted.saturating_sub(health.counted.len());
+        health.missing = policy.wanted.saturating_sub(chunk.strength_on(&health.counted));
     }
-    health.lacking_since = lacking_since(chunk, policy.wanted, health.available.len(), lost);
+    health.lacking_since = lacking_since(chunk, policy.wanted, chunk.strength_on(&health.available), lost);
     health
 }
 
@@ -229,14 +229,13 @@ fn is_forgettable(chunk: &ChunkRow, state: CopyState, node: &NodeRow, is_old: bo
 }
 
 impl ChunkHealth {
-    /// Returns the part that does not depend on the time, and the number of sources.
+    /// Returns the part that does not depend on the time, and the strength of the sources.
     fn of_present_copies(chunk: &ChunkRow, nodes: &impl NodeLookup, policy: &RepairPolicy) -> (Self, usize) {
-        let mut sources = 0;
-        let (mut available, mut proven, mut draining, mut has_source) =
-            (Vec::new(), Vec::new(), Vec::new(), false);
+        let sources = strength_by(chunk, nodes, |_, copy| copy.is_source);
+        let has_source =
+            sources > 0 || strength_by(chunk, nodes, |_, copy| copy.is_source || copy.is_last_resort) > 0;
+        let (mut available, mut proven, mut draining) = (Vec::new(), Vec::new(), Vec::new());
         for (id, copy) in Standing::of_copies(chunk, nodes) {
-            has_source |= copy.is_source || copy.is_last_resort;
-            sources += usize::from(copy.is_source);
             let Some(node) = nodes.node(id).filter(|_| chunk.is_referenced()) else {
                 continue;
             };
@@ -254,7 +253,7 @@ impl ChunkHealth {
             undelivered: Vec::new(),
             forgettable: Vec::new(),
             counted: Vec::new(),
-            reason: policy.reason(sources, available.len(), chunk),
+            reason: policy.reason(sources, chunk.strength_on(&available), chunk),
             available,
             proven,
             draining,

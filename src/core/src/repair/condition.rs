@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Access, NodeLookup, Standing};
+use super::{Access, NodeLookup, strength_by};
 use crate::row::ChunkRow;
 
 /// Condition of a chunk, from best to worst. A file has that of its worst chunk.
@@ -33,25 +33,23 @@ impl Condition {
 
     /// Returns the condition of a chunk. `wanted` is the replication factor.
     pub fn of(chunk: &ChunkRow, nodes: &impl NodeLookup, wanted: usize) -> Self {
-        let (mut readable, mut is_unknown, mut may_return) = (0, false, false);
-        let (mut is_presumed, mut may_be_read) = (false, false);
-        for (_, copy) in Standing::of_copies(chunk, nodes) {
-            match copy.access {
-                Access::Readable => readable += 1,
-                Access::Unknown => is_unknown = true,
-                Access::Presumed { is_up } => (is_presumed, may_be_read) = (true, may_be_read || is_up),
-                Access::Away => may_return = true,
-                Access::Absent => {}
-            }
-        }
+        let readable = strength_by(chunk, nodes, |_, copy| copy.access == Access::Readable);
+        // Whether the chunk could be read with the help of further copies.
+        let suffices_with = |is_added: fn(Access) -> bool| {
+            strength_by(chunk, nodes, |_, copy| {
+                copy.access == Access::Readable || is_added(copy.access)
+            }) > 0
+        };
+        let is_presumed = || suffices_with(|access| matches!(access, Access::Presumed { .. }));
+        let may_be_read = || suffices_with(|access| access == Access::Presumed { is_up: true });
         match readable {
             1.. if readable >= chunk.wanted(wanted) => Self::Healthy,
             1.. => Self::Degraded,
-            0 if is_unknown => Self::Unconfirmed,
+            0 if suffices_with(|access| access == Access::Unknown) => Self::Unconfirmed,
             // Earlier data versions left only this trace of damaged copies.
             0 if chunk.replicas.is_empty() => Self::Lost,
-            0 if !chunk.was_stored() && (may_be_read || !is_presumed) => Self::Unconfirmed,
-            0 if may_return || is_presumed => Self::Unavailable,
+            0 if !chunk.was_stored() && (may_be_read() || !is_presumed()) => Self::Unconfirmed,
+            0 if suffices_with(|access| access != Access::Absent) => Self::Unavailable,
             0 => Self::Lost,
         }
     }

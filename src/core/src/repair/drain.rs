@@ -1,6 +1,6 @@
 //! Progress of a drain, and a check that it can finish.
 
-use super::{NodeLiveness, NodeLookup, Standing};
+use super::{NodeLiveness, NodeLookup, strength_by};
 use crate::command::RecordInventory;
 use crate::id::NodeId;
 use crate::placement::{Candidate, Purpose};
@@ -141,13 +141,13 @@ pub fn hold(
             && !node.disk.may_be_foreign(chunk.created_at);
         return (!is_garbage).then_some(Hold::Unknown);
     }
-    let proven = Standing::of_copies(chunk, nodes).filter(|(_, other)| other.is_proven);
+    let proven = || strength_by(chunk, nodes, |_, other| other.is_proven);
     match state {
         CopyState::Stored => Some(Hold::Stored),
         _ if is_missing_copy(chunk, state, node) => Some(Hold::Missing),
         CopyState::Assigned => ((node.may_serve(chunk, state)
             || RecordInventory::may_be_old_loss(chunk, id, cluster))
-            && proven.count() < chunk.wanted(wanted))
+            && proven() < chunk.wanted(wanted))
         .then_some(Hold::Unconfirmed),
         CopyState::Deleting => {
             (node.kind().executes_tasks() && node.serves_reads() && !nodes.verifiers().is_empty())

@@ -82,7 +82,7 @@ pub use read_backs::ReadBacks;
 pub use rebalance::Imbalance;
 pub use replacement::{PageVerdict, ReplacementCheck, ReplacementChecks};
 pub use sieve::Sieve;
-pub use standing::{Access, Reason, Standing, readable_on};
+pub use standing::{Access, Reason, Standing, readable_on, strength_by};
 pub use successors::{Successors, earlier_ids};
 pub use verification::{address_sharers, addresses_to_test, choose_verifier, holders_to_verify};
 pub use witnesses::{BrokenLink, Witnesses};

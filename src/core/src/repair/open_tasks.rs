@@ -5,7 +5,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use super::{NodeLookup, Standing, TaskClass, TaskLimits, Workload};
+use super::{NodeLookup, TaskClass, TaskLimits, Workload, strength_by};
 use crate::NodeMap;
 use crate::command::{TaskRef, UNREGISTERED_TASK_LIFETIME};
 use crate::engine::TaskKey;
@@ -132,8 +132,10 @@ impl OpenTasks {
 /// Returns true if a node could have fetched a chunk: another available node is known to store it, and the task was still sent,
 /// because a file contains the chunk.
 pub fn could_fetch(row: &ChunkRow, node: &NodeId, nodes: &NodeMap) -> bool {
-    let mut copies = Standing::of_copies(row, nodes);
-    row.is_referenced() && copies.any(|(id, copy)| copy.is_source && id != node && !nodes.is_late(id))
+    let sources = strength_by(row, nodes, |id, copy| {
+        copy.is_source && id != node && !nodes.is_late(id)
+    });
+    row.is_referenced() && sources > 0
 }
 
 /// Returns true if more time would not help a node to fetch a copy: it is full, or cannot read from the source.

@@ -54,11 +54,16 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             Hold::Unknown => "unknown chunks",
         };
         let mut doubt = None;
-        for other in chunk
-            .nodes_in(CopyState::Stored)
-            .filter(|other| !self.stopped.contains_key(other))
-        {
-            doubt = Some(self.doubt(chunk, other, node)?);
+        let undoubted = chunk.strength(|other| {
+            if other.state != CopyState::Stored || self.stopped.contains_key(&other.node) {
+                return false;
+            }
+            let found = self.doubt(chunk, &other.node, node);
+            doubt = found.or(doubt);
+            found.is_none()
+        });
+        if undoubted > 0 {
+            return None;
         }
         Some(match doubt {
             Some(doubt) => format!("{subject}, with the other copy {doubt}"),

@@ -212,7 +212,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                 self.plan.forgettable.push((id.clone(), node.clone()));
             }
         }
-        let is_enough = health.available.len() >= row.wanted(self.round.policy.wanted);
+        let is_enough = row.strength_on(&health.available) >= row.wanted(self.round.policy.wanted);
         if is_enough {
             self.trim(id, row, &health);
         } else {
@@ -235,7 +235,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         if let Some(chunk) = self.plan_extra_copies(id, row, &health) {
             return Some(chunk);
         }
-        let is_exact = health.available.len() == row.wanted(self.round.policy.wanted)
+        let is_exact = row.strength_on(&health.available) == row.wanted(self.round.policy.wanted)
             && health.counted.len() == health.available.len();
         if is_exact && health.draining.is_empty() {
             self.plan_move(id, row, health)
@@ -360,13 +360,14 @@ impl<N: NodeLookup> Planner<'_, N> {
         } = *self.round;
         // Without a source, the end of a delay starts no repair, so it must not be announced as that.
         let waits_in_vain = !health.has_source && health.waits_until.is_some();
-        self.finding.class = if health.available.len() < row.wanted(policy.wanted) && !waits_in_vain {
-            queue_class(health.reason)
-        } else if health.draining.is_empty() {
-            TaskClass::Trim
-        } else {
-            TaskClass::Drain
-        };
+        self.finding.class =
+            if row.strength_on(&health.available) < row.wanted(policy.wanted) && !waits_in_vain {
+                queue_class(health.reason)
+            } else if health.draining.is_empty() {
+                TaskClass::Trim
+            } else {
+                TaskClass::Drain
+            };
         // Such a node registered after the caller read the nodes.
         self.finding.has_work = row
             .replicas
@@ -390,7 +391,8 @@ impl<N: NodeLookup> Planner<'_, N> {
             }
             condition => condition,
         };
-        *summary = ChunkSummary::new(health.available.len(), condition);
+        let available = row.strength_on(&health.available);
+        *summary = ChunkSummary::new(available, condition);
         if row.stage() == Some(Stage::Current) {
             let RepairRound {
                 nodes,
@@ -412,7 +414,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         let mut holders = row
             .nodes_in(CopyState::Stored)
             .filter_map(|id| self.round.nodes.node(id));
-        if health.available.len() < wanted && holders.any(|node| node.drain().is_some()) {
+        if available < wanted && holders.any(|node| node.drain().is_some()) {
             summary.drain_needs = Some(u8::try_from(wanted).unwrap_or(u8::MAX));
         }
         if !row.was_stored() {
@@ -429,7 +431,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             return;
         };
         if health.missing > 0 || !health.undelivered.is_empty() || under_way.is_some() {
-            let copies = (wanted - health.available.len()) as u64;
+            let copies = (wanted - available) as u64;
             let bytes = ByteSize::new(row.size.get().saturating_mul(copies));
             summary.set_pending(health.reason.into(), bytes, Some(since));
         } else if health.waits_until.is_some() {

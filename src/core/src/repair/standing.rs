@@ -207,6 +207,20 @@ const fn away_if(may_return: bool, node: &NodeRow) -> Access {
     }
 }
 
+/// Returns the strength of the copies whose node and standing match `filter`.
+pub fn strength_by(
+    chunk: &ChunkRow,
+    nodes: &impl NodeLookup,
+    filter: impl Fn(&NodeId, Standing) -> bool,
+) -> usize {
+    chunk.strength(|copy| {
+        filter(
+            &copy.node,
+            Standing::of(chunk, copy.state, nodes.node(&copy.node)),
+        )
+    })
+}
+
 /// Returns the nodes from which clients can read a chunk.
 pub fn readable_on(chunk: &ChunkRow, nodes: &impl NodeLookup) -> Vec<NodeId> {
     let readable = Standing::of_copies(chunk, nodes).filter(|(_, copy)| copy.access == Access::Readable);

@@ -171,7 +171,7 @@ impl ChunkRow {
 
     /// Returns true if a node has ever confirmed a copy, so that a client may rely on the chunk.
     pub fn was_stored(&self) -> bool {
-        self.is_lost || self.nodes_in(CopyState::Stored).next().is_some()
+        self.is_lost || self.stored_strength() > 0
     }
 
     /// Returns the number of stored and expected copies.
@@ -183,14 +183,14 @@ impl ChunkRow {
     }
 
     /// Returns the nodes that may provide the chunk: those with a stored copy first, then those with an expected one.
-    /// With at most one stored copy, the missing ones follow: a node serves a read-only disk, but does not list it.
+    /// With a strength of at most one, the missing ones follow: a node serves a read-only disk, but does not list it.
     pub fn nodes_stored_first(&self) -> impl Iterator<Item = &NodeId> {
         let expected = self.replicas.iter().filter(|replica| replica.state.is_expected());
         self.nodes_in(CopyState::Stored)
             .chain(expected.map(|replica| &replica.node))
             .chain(
                 self.nodes_in(CopyState::Missing)
-                    .filter(|_| self.was_stored() && self.nodes_in(CopyState::Stored).nth(1).is_none()),
+                    .filter(|_| self.was_stored() && self.stored_strength() <= 1),
             )
     }
 

@@ -25,6 +25,7 @@ mod reach;
 mod release;
 mod request;
 pub mod route;
+mod strength;
 mod task;
 mod terms;
 mod token;

@@ -318,7 +318,7 @@ impl Drains {
     ) -> Result<Wait, ServiceError> {
         let health = assess(row, node_map, self.base.now(), &self.base.repair_policy());
         let wanted = row.wanted(self.base.settings().replication_factor as usize);
-        let is_enough = health.missing == 0 && health.available.len() >= wanted;
+        let is_enough = health.missing == 0 && row.strength_on(&health.available) >= wanted;
         if is_enough && health.has_source && node_map.brake.is_none() {
             let is_foreign = |id| {
                 node_map
@@ -335,7 +335,7 @@ impl Drains {
                 "another cluster may need this one, see `coordinator deletions status`"
             } else if health.available.iter().any(is_foreign) {
                 "some are on nodes from another cluster, see `coordinator deletions status`"
-            } else if health.proven.len() < wanted && !awaited.is_empty() {
+            } else if row.strength_on(&health.proven) < wanted && !awaited.is_empty() {
                 &format!(
                     "this one stays until the maintenance of {} ends, see `coordinator node activate`",
                     first_names(&awaited)
@@ -349,7 +349,7 @@ impl Drains {
                 "the node will be told to delete its copy"
             };
             let text = format!("enough copies are stored elsewhere; {next}");
-            let is_held_up = health.proven.len() < wanted || is_foreign(node);
+            let is_held_up = row.strength_on(&health.proven) < wanted || is_foreign(node);
             return Ok(if is_held_up {
                 Wait::HeldUp(text)
             } else {

@@ -12,7 +12,7 @@ use zephyrfs_core::command::{Author, ChunkPlan, PromoteFile, RegisterFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::placement::PlanNodes;
-use zephyrfs_core::row::{CopyState, FileRow, Fingerprint};
+use zephyrfs_core::row::{FileRow, Fingerprint};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, Idempotency, NodeMap, Placement, ReadSet, Rejection, Response};
 use zephyrfs_tls::Permission;
@@ -362,7 +362,7 @@ impl Files {
             policy_copies,
             stored: chunks
                 .iter()
-                .filter(|(_, row)| row.nodes_in(CopyState::Stored).next().is_some())
+                .filter(|(_, row)| row.stored_strength() > 0)
                 .map(|(id, _)| id.clone())
                 .collect(),
             chunks: chunks.into_keys().collect(),

@@ -38,7 +38,7 @@ impl ComposeFile {
                 // A restore promises no new copies, and the version must not expire while a doubt is cleared.
                 let count = |row| {
                     if is_restore {
-                        count_addresses(row, view, context, NodeRow::serves_reads)
+                        strength_at_distinct_addresses(row, view, context, NodeRow::serves_reads)
                     } else {
                         confirmed_copies(row, view, context)
                     }
@@ -60,24 +60,32 @@ impl ComposeFile {
     }
 }
 
-/// Returns the number of copies that count for a commit. The view must have their nodes.
+/// Returns the strength of the copies that count for a commit. The view must have their nodes.
 pub fn confirmed_copies(row: &ChunkRow, view: &View, context: &Context) -> u32 {
-    count_addresses(row, view, context, |node| {
+    strength_at_distinct_addresses(row, view, context, |node| {
         is_confirmed_on(node, row) && !is_leaving(node, context)
     })
 }
 
 /// Two nodes with the same address are one copy for a reader.
-fn count_addresses(row: &ChunkRow, view: &View, context: &Context, counts: impl Fn(&NodeRow) -> bool) -> u32 {
-    let nodes = row
-        .nodes_in(CopyState::Stored)
-        .filter_map(|id| view.nodes.get(id));
+fn strength_at_distinct_addresses(
+    row: &ChunkRow,
+    view: &View,
+    context: &Context,
+    counts: impl Fn(&NodeRow) -> bool,
+) -> u32 {
     let mut addresses = BTreeSet::new();
-    let distinct = nodes.filter(|node| {
-        counts(node)
-            && (context.knows_routes() && node.proves_its_id() || addresses.insert(node.first_address()))
+    let strength = row.strength(|copy| {
+        let node = view
+            .nodes
+            .get(&copy.node)
+            .filter(|_| copy.state == CopyState::Stored);
+        node.is_some_and(|node| {
+            counts(node)
+                && (context.knows_routes() && node.proves_its_id() || addresses.insert(node.first_address()))
+        })
     });
-    u32::try_from(distinct.count()).unwrap_or(u32::MAX)
+    u32::try_from(strength).unwrap_or(u32::MAX)
 }
 
 /// Checks the sizes of an upload against those of the copies. Quotas count the declared size, and readers rely on it.

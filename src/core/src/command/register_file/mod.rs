@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 pub use command::{ChunkPlan, RegisterFile, Repeat};
 pub use upload::BeginUpload;
 
-use super::copies::{COUNTED_STATES, NewTask, count, delete_copies};
+use super::copies::{COUNTED_STATES, NewTask, delete_copies, strength_in};
 use super::draft::{self, Draft};
 use super::{Author, release};
 use crate::context::Context;
@@ -259,8 +259,8 @@ impl RegisterFile {
     fn can_be_uploaded(&self, view: &View, context: &Context) -> bool {
         self.chunks.iter().all(|plan| {
             view.chunks.get(&plan.id).is_some_and(|chunk| {
-                (!context.requires_proof() && count(chunk, &[CopyState::Stored], view, |_| true) > 0)
-                    || count(chunk, &COUNTED_STATES, view, NodeRow::serves_reads) > 0
+                (!context.requires_proof() && strength_in(chunk, &[CopyState::Stored], view, |_| true) > 0)
+                    || strength_in(chunk, &COUNTED_STATES, view, NodeRow::serves_reads) > 0
             })
         })
     }

@@ -102,7 +102,7 @@ impl RegisterFile {
     /// Returns true if the content before `old` has to be kept: a client stored it, but never all of the file that `old` is
     /// part of.
     fn needs_earlier(&self, earlier: &ChunkRow, old: &ChunkRow, view: &View) -> bool {
-        let has_copies = live(earlier).any(|replica| replica.state == CopyState::Stored);
+        let has_copies = earlier.stored_strength() > 0;
         let is_complete = view
             .files
             .get(&self.file)
@@ -113,7 +113,7 @@ impl RegisterFile {
     /// Returns true if nodes confirmed every chunk of a file, so a client was told that it is stored. Copies in doubt count: they
     /// must not be given up for older ones. Chunks after the first page are only checked if the command names them.
     fn was_stored(&self, file: &FileRow, view: &View) -> bool {
-        let is_stored = |row: &ChunkRow| live(row).any(|replica| replica.state == CopyState::Stored);
+        let is_stored = |row: &ChunkRow| row.stored_strength() > 0;
         let named = LazyCell::new(|| self.chunks.iter().map(|plan| &plan.id).collect::<BTreeSet<_>>());
         file.chunks.iter().enumerate().all(|(position, chunk)| {
             view.chunks.get(&chunk.id).is_some_and(is_stored)
@@ -125,7 +125,7 @@ impl RegisterFile {
 /// Returns the row that keeps the old content. A file references it until the new version is stored, unless no node ever
 /// confirmed a copy. Deletions of earlier content remain in the row, because their tasks belong to its id.
 fn old_content(old: &ChunkRow, earlier: Option<&ChunkRow>, context: &Context) -> ChunkRow {
-    let was_stored = live(old).any(|replica| replica.state == CopyState::Stored);
+    let was_stored = old.stored_strength() > 0;
     let home = old.home.clone().filter(|_| was_stored);
     ChunkRow {
         sharers: 0,

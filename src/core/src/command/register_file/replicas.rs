@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{ChunkPlan, MAX_REPLICAS_PER_CHUNK, RegisterFile};
 use crate::command::Author;
-use crate::command::copies::{COUNTED_STATES, count, is_readable, make_room};
+use crate::command::copies::{COUNTED_STATES, is_readable, make_room, strength_in};
 use crate::context::Context;
 use crate::effects::Mutation;
 use crate::id::{ChunkId, NodeId};
@@ -45,7 +45,7 @@ pub(super) fn assign_up_to(
     mutations: &mut Vec<Mutation>,
 ) -> Result<(), Rejection> {
     let (targets, last_resort) = by_old_copies(command, plan, old, (view, context));
-    let mut available = count(row, &COUNTED_STATES, view, NodeRow::serves_reads);
+    let mut available = strength_in(row, &COUNTED_STATES, view, NodeRow::serves_reads);
     let mut at_limit = false;
     let mut deleting = false;
     for id in targets.iter().chain(&last_resort) {

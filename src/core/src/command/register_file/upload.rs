@@ -173,7 +173,7 @@ impl BeginUpload {
         }
         // The drain moves such copies itself. The client sends them again only if its commit needs that.
         let needed = PromoteFile::copies_for(self.copies, view.policies.copies(&self.registration.file));
-        if targets.stored.len() < needed as usize {
+        if row.strength_on(&targets.stored) < needed as usize {
             unusable += leaving;
         }
         (unusable, targets)

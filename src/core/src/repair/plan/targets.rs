@@ -4,7 +4,7 @@ use super::{ChunkToCopy, Planner, RepairRound};
 use crate::command::CopyPlan;
 use crate::id::{ChunkId, NodeId};
 use crate::placement::{CopyRequest, Purpose};
-use crate::repair::{NodeLookup, Standing, TaskClass, Workload};
+use crate::repair::{NodeLookup, Standing, TaskClass, Workload, strength_by};
 use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskKind, TaskReason, Terms};
 use crate::units::Timestamp;
 
@@ -143,8 +143,15 @@ impl<N: NodeLookup> Planner<'_, N> {
         let nodes = self.round.nodes;
         let others = || Standing::of_copies(row, nodes).filter(|(id, _)| *id != target);
         let sources = || others().filter(|(id, copy)| copy.is_source && !nodes.is_late(id));
-        if sources().next().is_none() {
-            return others().any(|(_, copy)| copy.is_last_resort).then_some(None);
+        let can_provide = |with_last_resort: bool| {
+            let strength = strength_by(row, nodes, |id, copy| {
+                id != target
+                    && (copy.is_source && !nodes.is_late(id) || with_last_resort && copy.is_last_resort)
+            });
+            strength > 0
+        };
+        if !can_provide(false) {
+            return can_provide(true).then_some(None);
         }
         // It is better to wait for another source than to use up a reserve, or to start a copy that takes very long.
         let drawback = |id: &NodeId| {
@@ -190,7 +197,7 @@ fn cut_off(chunk: &ChunkRow, nodes: &impl NodeLookup) -> Vec<NodeId> {
 
 fn copy_request(chunk: &ChunkToCopy<'_>, nodes: &impl NodeLookup) -> CopyRequest {
     let is_kept = |node: &NodeId| chunk.kept.contains(node);
-    let has_stored = chunk.row.nodes_in(CopyState::Stored).next().is_some();
+    let has_stored = chunk.row.stored_strength() > 0;
     // Without a stored copy, a node that misses its own may be a source, or may have failed to fetch an abandoned upload.
     let can_fetch_again = |replica: &ChunkCopy| {
         let is_source = |node: &NodeRow| node.may_serve(chunk.row, replica.state);

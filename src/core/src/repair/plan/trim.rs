@@ -21,8 +21,8 @@ impl<N: NodeLookup> Planner<'_, N> {
             .cloned()
             .collect();
         // A late node is about to send a heartbeat or to become inactive, and only the latter is an event. Doubts may last.
-        if left.len() < wanted {
-            self.finding.has_work |= health.proven.len() >= wanted;
+        if row.strength_on(&left) < wanted {
+            self.finding.has_work |= row.strength_on(&health.proven) >= wanted;
             return;
         }
         self.finding.has_work |= left.len() < health.proven.len();

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use zephyrfs_core::command::{PAGE, StartDeletions, TaskRef};
 use zephyrfs_core::engine::{At, Freshness, TaskKey};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{NodeLookup, Standing, TaskClass, addresses_to_test, holders_to_verify};
+use zephyrfs_core::repair::{
+    NodeLookup, Standing, TaskClass, addresses_to_test, holders_to_verify, strength_by,
+};
 use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence, NodeRow, TaskKind, TaskReason, TaskRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, NodeMap, ReadSet, View};
@@ -235,9 +237,10 @@ impl Delivery {
         let Some(row) = self.view.chunks.get(chunk).filter(|row| row.is_referenced()) else {
             return true;
         };
-        let proven = Standing::of_copies(row, &self.view)
-            .filter(|(other, copy)| copy.is_proven && *other != node && filter(other));
-        proven.count() >= row.wanted(self.wanted).max(1)
+        let proven = strength_by(row, &self.view, |other, copy| {
+            copy.is_proven && other != node && filter(other)
+        });
+        proven >= row.wanted(self.wanted).max(1)
     }
 }
 

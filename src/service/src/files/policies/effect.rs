@@ -6,7 +6,7 @@ use std::time::Instant;
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{ChunkId, FileId};
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{ChunkRow, CopyState, FileRow};
+use zephyrfs_core::row::{ChunkRow, FileRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_core::{ReadSet, View};
 
@@ -65,7 +65,7 @@ impl Estimate {
                 replicas: Vec::new(),
                 ..row.clone()
             },
-            stored: row.nodes_in(CopyState::Stored).count(),
+            stored: row.stored_strength(),
             wanted_before: row.wanted(self.factor),
             unseen: row.sharers.saturating_add(1),
         });

@@ -90,7 +90,7 @@ impl Health {
         let now = self.base.now();
         let health = assess(row, node_map, now, &self.base.repair_policy());
         let wanted = row.wanted(self.base.settings().replication_factor as usize);
-        let readable = readable_on(row, node_map).len();
+        let readable = row.strength_on(&readable_on(row, node_map));
         let doubt = Standing::of_copies(row, node_map)
             .find(|(_, copy)| copy.access == Access::Unknown && readable < wanted);
         let in_quarantine = row.unreferenced_since.is_some_and(|until| now < until);
@@ -119,7 +119,7 @@ impl Health {
                 rfc3339(since.plus(Millis::from(self.base.settings().gc_grace)))
             )),
 
-            None if health.available.len() < wanted => {
+            None if row.strength_on(&health.available) < wanted => {
                 let waits = self
                     .repair
                     .missing_copy_reason(id, row, &health, node_map, deadline);
@@ -148,7 +148,7 @@ impl Health {
                 })
                 .collect(),
             wanted,
-            available: health.available.len(),
+            available: row.strength_on(&health.available),
             missing: health.missing,
             condition: Condition::of(row, node_map, self.base.settings().replication_factor as usize),
             class: health.lacking_since.map(|_| TaskClass::from(health.reason)),
