@@ -1,0 +1,48 @@
+//! The end of a shard's file. With it, a node can find damage by itself, as it can with the hash of a whole chunk.
+
+use blake3::{Hash, Hasher};
+
+use crate::shard::Shard;
+
+/// What follows the bytes of a shard in its file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Trailer {
+    /// Size of the whole chunk.
+    pub chunk_size: u64,
+    /// It shows that the file is as it was written, but not that the shard belongs to the chunk.
+    pub checksum: Hash,
+}
+
+impl Trailer {
+    /// Length in bytes.
+    pub const LENGTH: usize = 40;
+
+    /// Returns the trailer for the bytes of a shard.
+    pub fn of(chunk: Hash, chunk_size: u64, shard: Shard, bytes: &[u8]) -> Self {
+        let checksum = Self::hasher(chunk, chunk_size, shard).update(bytes).finalize();
+        Self { chunk_size, checksum }
+    }
+
+    /// Returns the hasher that yields the checksum after the shard's bytes. It covers the name too, so a renamed file is damaged.
+    pub fn hasher(chunk: Hash, chunk_size: u64, shard: Shard) -> Hasher {
+        let mut hasher = Hasher::new_derive_key("zephyrfs shard file 1");
+        hasher
+            .update(chunk.as_bytes())
+            .update(&[shard.data(), shard.index()]);
+        hasher.update(&chunk_size.to_le_bytes());
+        hasher
+    }
+
+    /// Reads the end of a file.
+    pub fn from_bytes(bytes: &[u8; Self::LENGTH]) -> Self {
+        Self {
+            chunk_size: u64::from_le_bytes(std::array::from_fn(|at| bytes[at])),
+            checksum: Hash::from_bytes(std::array::from_fn(|at| bytes[8 + at])),
+        }
+    }
+
+    /// Returns the end of a file.
+    pub fn to_bytes(self) -> Vec<u8> {
+        [&self.chunk_size.to_le_bytes()[..], self.checksum.as_bytes()].concat()
+    }
+}
