@@ -19,6 +19,7 @@ const ALL_KEYS: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Unbounded, Bound::Unbound
 const BATCH_BYTES: usize = if cfg!(test) { 4 << 10 } else { 192 << 10 };
 
 /// Chunks stay in their segments, so that they can be encoded without building their rows.
+#[expect(clippy::large_enum_variant, reason = "only one part exists at a time")]
 enum Part {
     Row(Row),
     Chunks(Segment),

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use zephyrfs_core::EncodedRows;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, PackedId, Stage};
 use zephyrfs_core::repair::Sieve;
-use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, PackedChunk};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form, PackedChunk, PackedCopy};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::registry::Registry;
@@ -120,6 +120,11 @@ pub(crate) struct Record {
     listed_at: Option<u32>,
     #[serde(default, rename = "other_sizes@15")]
     other_sizes: Vec<(NodeId, ByteSize)>,
+    #[serde(default, rename = "codings@16")]
+    codings: Vec<(u8, u32)>,
+    /// The form of each replica; empty if all are whole.
+    #[serde(default, rename = "forms@16")]
+    forms: Vec<Form>,
 }
 
 /// For each copy, the handle of its node times four, plus the number of its state.
@@ -194,11 +199,14 @@ impl Record {
                 .filter(|_| copy & STATE_MASK == STORED)
         };
         self.home != Home::Unreferenced
+            && self.codings.is_empty()
+            && self.forms.is_empty()
             && sieve.is_settled_on(self.replicas.0.iter().map(holder), self.wanted(factor))
     }
 
-    pub(super) const fn size(&self) -> ByteSize {
-        self.size
+    /// Returns the form of the replica at a position.
+    fn form(&self, position: usize) -> Form {
+        self.forms.get(position).copied().unwrap_or_default()
     }
 
     /// Handles of the nodes with a replica in any state.
@@ -222,15 +230,13 @@ impl Record {
         })
     }
 
-    /// Handles of the nodes whose usage includes the chunk, as in [`zephyrfs_core::users`].
-    pub(super) fn users(&self) -> impl Iterator<Item = u32> {
+    /// Handles of the nodes whose usage includes the chunk, and the sizes of their copies, as in [`zephyrfs_core::row::uses`].
+    pub(super) fn uses(&self) -> impl Iterator<Item = (u32, ByteSize)> {
         let is_referenced = self.home != Home::Unreferenced;
-        let counts = move |stored: &&u32| is_referenced && **stored & STATE_MASK == STORED;
-        self.replicas
-            .0
-            .iter()
-            .filter(counts)
-            .map(|stored| stored >> STATE_BITS)
+        let copies = self.replicas.0.iter().enumerate();
+        copies
+            .filter(move |(_, stored)| is_referenced && **stored & STATE_MASK == STORED)
+            .map(|(position, stored)| (stored >> STATE_BITS, self.form(position).size(self.size)))
     }
 }
 
@@ -288,6 +294,7 @@ impl Segment {
             is_lost,
             needs,
             other_sizes,
+            codings,
         } = row;
         let states = replicas.iter().map(|replica| replica.state);
         Ok(Record {
@@ -315,6 +322,12 @@ impl Segment {
             needs: needs.clone(),
             other_sizes: other_sizes.clone(),
             listed_at: None,
+            codings: codings.clone(),
+            forms: if row.has_shards() {
+                replicas.iter().map(|replica| replica.form).collect()
+            } else {
+                Vec::new()
+            },
         })
     }
 
@@ -326,7 +339,11 @@ impl Segment {
             copies.clear();
             for copy in record.copies() {
                 let (handle, state) = copy?;
-                copies.push((registry.packed_id_of(handle)?, state));
+                copies.push(PackedCopy {
+                    node: registry.packed_id_of(handle)?,
+                    state,
+                    form: record.form(copies.len()),
+                });
             }
             let chunk = PackedChunk {
                 hash: match &record.hash {
@@ -347,6 +364,7 @@ impl Segment {
                 is_lost: record.is_lost,
                 needs: &record.needs,
                 other_sizes: &record.other_sizes,
+                codings: &record.codings,
             };
             rows.push_chunk(&record.id, &chunk).map_err(corrupt)?;
         }
@@ -385,12 +403,18 @@ impl Segment {
             needs,
             other_sizes,
             listed_at: _,
+            codings,
+            forms: _,
         } = record;
         let mut copies = Vec::with_capacity(replicas.0.len());
         for copy in record.copies() {
             let (handle, state) = copy?;
             let node = registry.node_of(handle)?.clone();
-            copies.push(ChunkCopy { node, state });
+            copies.push(ChunkCopy {
+                node,
+                state,
+                form: record.form(copies.len()),
+            });
         }
         Ok(ChunkRow {
             hash: hash.clone().unwrap_or_else(|| ContentHash::from(id)),
@@ -408,6 +432,7 @@ impl Segment {
             is_lost: *is_lost,
             needs: needs.clone(),
             other_sizes: other_sizes.clone(),
+            codings: codings.clone(),
         })
     }
 }

@@ -44,16 +44,16 @@ impl Usages {
 
     /// Adds a written chunk.
     pub(super) fn add(&mut self, record: &Record) {
-        for handle in record.users() {
-            self.slot(handle).add(record.size());
+        for (handle, size) in record.uses() {
+            self.slot(handle).add(size);
             self.changed.insert(handle);
         }
     }
 
     /// Subtracts a chunk that is deleted or about to be replaced.
     pub(super) fn remove(&mut self, record: &Record) {
-        for handle in record.users() {
-            self.slot(handle).remove(record.size());
+        for (handle, size) in record.uses() {
+            self.slot(handle).remove(size);
             self.changed.insert(handle);
         }
     }

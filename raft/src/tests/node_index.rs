@@ -7,7 +7,7 @@ use zephyrfs_core::Mutation;
 use zephyrfs_core::encoding::{Version, encode};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::{
-    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, NodeRow, ObservedState,
+    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, Form, NodeRow, ObservedState,
 };
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{ByteSize, Timestamp};
@@ -50,6 +50,7 @@ fn put_chunk(number: u64, nodes: &[u64]) -> Mutation {
     let replica = |number: &u64| ChunkCopy {
         node: node(*number),
         state: CopyState::Stored,
+        form: Form::Whole,
     };
     let row = ChunkRow {
         hash: "00".into(),
@@ -63,6 +64,7 @@ fn put_chunk(number: u64, nodes: &[u64]) -> Mutation {
         is_lost: false,
         needs: Vec::new(),
         other_sizes: Vec::new(),
+        codings: Vec::new(),
     };
     Mutation::PutChunk(format!("c{number}").into(), row)
 }

@@ -5,17 +5,24 @@ use std::sync::Arc;
 
 use crate::encoding::Version;
 use crate::id::NodeId;
-use crate::repair::BrakePolicy;
+use crate::repair::{BrakePolicy, CodingRules};
 use crate::row::capability::{ADDRESS_CHECKS, CHUNKS_HTTP, JOINED, PUBLIC_IP, RELAY_PREFIX, VERIFIES};
 use crate::row::{
-    AfterDrain, Cause, ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, Drain, HeartbeatRow,
-    NodeRow, NodeStats, ObservedState, Reach, Usage,
+    AfterDrain, Cause, ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, Drain, Form,
+    HeartbeatRow, NodeRow, NodeStats, ObservedState, Reach, Usage,
 };
 use crate::units::{AppliedIndex, ByteSize, Millis, Timestamp};
 use crate::{Context, NodeMap, NodeMapInput};
 
 /// Time of all node maps.
 pub(crate) const NOW: Timestamp = Timestamp::from_millis(1_000_000_000);
+
+/// All chunks of the fixtures are large and old enough for shards.
+pub(crate) const CODING: CodingRules = CodingRules {
+    min_size: ByteSize::new(1),
+    min_age: Millis::new(0),
+    max_nodes: 10,
+};
 
 /// Capacity of each node.
 const CAPACITY: u64 = 100 << 30;
@@ -211,6 +218,7 @@ pub(crate) fn chunk(copies: &[(&str, CopyState)]) -> ChunkRow {
     let copy = |&(node, state): &(&str, CopyState)| ChunkCopy {
         node: node.into(),
         state,
+        form: Form::Whole,
     };
     ChunkRow {
         hash: "hash".into(),
@@ -224,5 +232,6 @@ pub(crate) fn chunk(copies: &[(&str, CopyState)]) -> ChunkRow {
         is_lost: false,
         needs: Vec::new(),
         other_sizes: Vec::new(),
+        codings: Vec::new(),
     }
 }

@@ -361,6 +361,7 @@ pub(crate) fn assign(chunk: &str, target: &str) -> Command {
             reason: TaskReason::UnderTarget,
             source: None,
             replaces: None,
+            data_shards: None,
         }],
         wanted: 3,
         time: TASK_TIME,

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId};
 use crate::response::Response;
-use crate::row::{ChunkRow, CopyState, DesiredState, TaskKind};
+use crate::row::{ChunkRow, CopyState, DesiredState, Form, TaskKind};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -82,12 +82,15 @@ impl AbandonTasks {
             if row.state_on(&name.node) == Some(CopyState::Fetching)
                 && row.is_referenced()
                 && unregistered_for.is_none()
-                && (may_be_there || !row.was_stored())
+                && (may_be_there || !row.was_stored() || matches!(row.form_on(&name.node), Form::Refuted(_)))
             {
                 row.set_state(&name.node, CopyState::Missing);
             } else {
                 row.replicas
                     .retain(|replica| replica.node != name.node || replica.state == CopyState::Stored);
+                if let Some(form) = row.copy_on(&name.node).map(|copy| copy.form.without_task()) {
+                    row.set_copy(&name.node, CopyState::Stored, form);
+                }
             }
         }
         let abandoned = mutations.len() as u64;

@@ -4,13 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::copies::{COUNTED_STATES, NewTask, is_readable, strength_in, strength_towards_target};
+use super::copies::{
+    COUNTED_STATES, NewTask, counts_towards_target, is_readable, strength_in, strength_towards_target,
+};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId};
 use crate::placement::steady_copies;
+use crate::repair::Layout;
 use crate::response::Response;
-use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskReason};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeRow, Shard, TaskReason};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -42,6 +45,10 @@ pub struct CopyPlan {
     /// Node whose copy the new one replaces, when a chunk moves to a better place. The old copy does not count towards
     /// the target. It is deleted later, once the new one is stored.
     pub replaces: Option<NodeId>,
+    /// Number of data shards, if the copy is to be a shard. The decision chooses its index. If the target has a stored copy, the task
+    /// changes its form.
+    #[serde(default, rename = "data_shards@16")]
+    pub data_shards: Option<u8>,
 }
 
 impl AssignReplicas {
@@ -73,6 +80,7 @@ impl AssignReplicas {
                 reason,
                 source,
                 replaces: _,
+                data_shards: _,
             } = copy;
             let Some(known) = view.referenced_chunk(chunk) else {
                 continue;
@@ -126,7 +134,12 @@ impl AssignReplicas {
             Some(CopyState::Assigned | CopyState::Fetching) => {
                 has_source(row, target, &[CopyState::Stored], view)
             }
-            Some(CopyState::Stored | CopyState::Deleting) => false,
+            Some(CopyState::Stored) => return self.with_other_form(row, copy, view, context),
+            Some(CopyState::Deleting) => false,
+            Some(CopyState::Missing) | None if copy.reason == TaskReason::Coding => {
+                self.serves_conversion(row, copy, view, context)
+                    && has_source(row, target, &[CopyState::Stored], view)
+            }
             Some(CopyState::Missing) | None if copy.reason == TaskReason::Extra => {
                 let is_steady = |node: &NodeRow| node.keeps_copies() && !node.disk.terms.may_sleep();
                 strength_in(row, &COUNTED_STATES, view, is_steady)
@@ -141,16 +154,76 @@ impl AssignReplicas {
             }
         };
         let mut row = is_needed.then(|| row.clone())?;
-        row.set_state(
-            target,
-            if context.tracks_copies() {
-                CopyState::Fetching
-            } else {
-                CopyState::Assigned
-            },
-        );
+        let form = match (row.copy_on(target), copy.data_shards) {
+            (Some(known), _) if known.state.is_expected() => known.form,
+            // Until the node has made this very shard again, its inventories name the false one.
+            (Some(known), data) if matches!(known.form, Form::Refuted(_)) => {
+                Some(known.form).filter(|form| form.shard().map(|shard| shard.data) == data)?
+            }
+            (_, Some(data)) => Form::Shard(next_shard(&row, target, data, view, context)?),
+            (_, None) => Form::Whole,
+        };
+        let state = if context.tracks_copies() {
+            CopyState::Fetching
+        } else {
+            CopyState::Assigned
+        };
+        row.set_copy(target, state, form);
         Some(row)
     }
+
+    /// Returns the chunk in which the stored copy on the target changes its form, or `None` if it has no reason to. No such change
+    /// lowers the strength.
+    fn with_other_form(
+        &self,
+        row: &ChunkRow,
+        copy: &CopyPlan,
+        view: &View,
+        context: &Context,
+    ) -> Option<ChunkRow> {
+        let form = match (row.form_on(&copy.target), copy.data_shards) {
+            (Form::Whole | Form::Split(_), Some(data)) => {
+                Form::Splitting(next_shard(row, &copy.target, data, view, context)?)
+            }
+            (Form::Split(shard), None) => Form::Tidying(shard),
+            (Form::Shard(shard), None) if self.lacks_whole_copies(row, view, context) => Form::Growing(shard),
+            _ => return None,
+        };
+        let mut row = row.clone();
+        row.set_copy(&copy.target, CopyState::Stored, form);
+        Some(row)
+    }
+
+    /// Returns true if a copy on a further node brings a chunk closer to its shards, or back to whole copies.
+    fn serves_conversion(&self, row: &ChunkRow, copy: &CopyPlan, view: &View, context: &Context) -> bool {
+        let Some(data) = copy.data_shards else {
+            return self.lacks_whole_copies(row, view, context);
+        };
+        let counts = counts_towards_target(row, view, context);
+        let holders = row.replicas.iter().filter(|copy| counts(copy)).count();
+        holders < Layout::new(row.wanted(self.wanted as usize), data).nodes()
+    }
+
+    fn lacks_whole_copies(&self, row: &ChunkRow, view: &View, context: &Context) -> bool {
+        let counts = counts_towards_target(row, view, context);
+        let whole = row.planned_strength(|copy| counts(copy) && copy.planned_shard().is_none());
+        whole < row.wanted(self.wanted as usize)
+    }
+}
+
+/// Returns the shard that a node is to make; `None` if it cannot, or if the chunk's files no longer ask for such shards.
+fn next_shard(row: &ChunkRow, target: &NodeId, data: u8, view: &View, context: &Context) -> Option<Shard> {
+    let is_able = view.nodes.get(target).is_some_and(|node| node.handles_shards());
+    if !is_able || data != row.data_shards() {
+        return None;
+    }
+    // The missing shard may return, and a node never replaces its only one with another.
+    let is_free = |shard: &Shard| {
+        let mut others = row.replicas.iter().filter(|other| other.node != *target);
+        shard.data == data && others.all(|other| other.form.named_shard() != Some(*shard))
+    };
+    let former = row.form_on(target).shard().filter(is_free);
+    former.or_else(|| row.free_shard(data, counts_towards_target(row, view, context)))
 }
 
 /// Returns true if a new copy would overwrite other content of the chunk that is needed: the current content, the last

@@ -1,5 +1,7 @@
 //! Helpers for commands that change copies of chunks and their tasks.
 
+use std::collections::BTreeSet;
+
 use super::PAGE;
 use crate::context::Context;
 use crate::effects::Mutation;
@@ -98,20 +100,28 @@ pub(super) fn strength_towards_target(
     except: Option<&NodeId>,
     context: &Context,
 ) -> usize {
+    let counts = counts_towards_target(row, view, context);
+    row.planned_strength(|copy| counts(copy) && except != Some(&copy.node))
+}
+
+/// Returns the test for such a copy.
+pub(super) fn counts_towards_target<'v>(
+    row: &ChunkRow,
+    view: &'v View,
+    context: &Context,
+) -> impl Fn(&ChunkCopy) -> bool + use<'v> {
     let only_http = context.tracks_copies() && drains_verifiable_copy(row, view);
-    let counts = |replica: &ChunkCopy| {
+    move |replica: &ChunkCopy| {
         let node = view
             .nodes
             .get(&replica.node)
             .filter(|node| !only_http || node.kind().can_be_verified());
-        let is_counted = node.is_some_and(|node| match replica.state {
+        node.is_some_and(|node| match replica.state {
             CopyState::Stored => node.keeps_copies(),
             CopyState::Assigned | CopyState::Fetching => node.accepts_copies() && !node.is_unreachable(),
             CopyState::Deleting | CopyState::Missing => false,
-        });
-        is_counted && except != Some(&replica.node)
-    };
-    row.strength(counts)
+        })
+    }
 }
 
 /// Returns the strength of the copies that justify the deletion of others. A copy on the node `except` does not count.
@@ -178,7 +188,7 @@ pub(super) fn delete_copies(
     let size = row.size;
     for replica in &mut row.replicas {
         if replica.state != CopyState::Deleting && filter(&replica.node) {
-            replica.state = CopyState::Deleting;
+            replica.set_state(CopyState::Deleting);
             mutations.push(new_task.deletion(&replica.node, id, size));
         }
     }
@@ -264,6 +274,36 @@ pub(super) fn can_be_verified(row: &ChunkRow, view: &View, context: &Context) ->
         .filter(|replica| matches!(replica.state, CopyState::Stored | CopyState::Deleting))
         .filter_map(|replica| view.nodes.get(&replica.node));
     context.tracks_copies() && nodes.any(|node| node.kind().verifies() && node.serves_reads())
+}
+
+/// Ends the tasks that were to change the form of a copy, wherever the copy has changed or gone, so that no command can forget it.
+pub(super) fn end_changes_of_form(mutations: &mut Vec<Mutation>, view: &View) {
+    let mut ended = BTreeSet::new();
+    for mutation in mutations.iter() {
+        let (id, new) = match mutation {
+            Mutation::PutChunk(id, row) => (id, Some(row)),
+            Mutation::DeleteChunk(id) => (id, None),
+            _ => continue,
+        };
+        let old = view.chunks.get(id).into_iter().flat_map(|row| &row.replicas);
+        let has_ended = |copy: &&ChunkCopy| {
+            copy.form.is_changing() && new.and_then(|row| row.copy_on(&copy.node)) != Some(copy)
+        };
+        ended.extend(old.filter(has_ended).map(|copy| (copy.node.clone(), id.clone())));
+    }
+    if ended.is_empty() {
+        return;
+    }
+    for mutation in mutations.iter() {
+        if let Mutation::PutTask(node, chunk, _) | Mutation::DeleteTask(node, chunk) = mutation {
+            ended.remove(&(node.clone(), chunk.clone()));
+        }
+    }
+    mutations.extend(
+        ended
+            .into_iter()
+            .map(|(node, chunk)| Mutation::DeleteTask(node, chunk)),
+    );
 }
 
 /// Sets [`ChunkRow::is_lost`] in all written chunks, so that no command can forget it.

@@ -126,8 +126,9 @@ impl<'v> Draft<'v> {
             .collect();
         // A chunk with new content has a new row, but the same files.
         for (id, row) in &mut self.view.chunks {
-            if let Some(old) = before.chunks.get(id).filter(|old| old.needs != row.needs) {
+            if let Some(old) = before.chunks.get(id) {
                 row.needs.clone_from(&old.needs);
+                row.codings.clone_from(&old.codings);
             }
         }
         for id in &changed {
@@ -214,12 +215,12 @@ impl<'v> Draft<'v> {
         for (row, sign) in [(old, -1), (new.as_deref(), 1)] {
             let Some(row) = row else { continue };
             policies.count(&row.policies, row.size, sign);
-            let Some(copies) = row.policies.copies else {
+            if row.policies.stores_like(&AppliedPolicies::default()) {
                 continue;
-            };
+            }
             for chunk in row.distinct_chunks() {
                 if let Some(chunk) = chunks.get_mut(&chunk.id) {
-                    chunk.count_need(copies, sign);
+                    chunk.count_policies(&row.policies, sign);
                 }
             }
         }

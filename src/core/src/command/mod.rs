@@ -277,6 +277,7 @@ impl Command {
         let mut effects = self.dispatch(id, view, context)?;
         if context.tracks_copies() {
             copies::remember_losses(&mut effects.mutations, view);
+            copies::end_changes_of_form(&mut effects.mutations, view);
         }
         Ok(effects)
     }

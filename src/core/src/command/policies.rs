@@ -39,6 +39,9 @@ pub struct ChangePolicy {
     /// The new expiry comes from a lifecycle rule.
     #[serde(default, rename = "is_lifecycle_rule@16")]
     pub is_lifecycle_rule: bool,
+    /// See [`PolicySettings::data_shards`].
+    #[serde(default, rename = "data_shards@16")]
+    pub data_shards: Option<Option<u8>>,
 }
 
 impl ChangePolicy {
@@ -65,6 +68,7 @@ impl ChangePolicy {
             expire_after: self.expire_after.unwrap_or(old.expire_after),
             requires_encryption: self.requires_encryption.unwrap_or(old.requires_encryption),
             public: self.public.unwrap_or(old.public),
+            data_shards: self.data_shards.unwrap_or(old.data_shards),
             is_lifecycle_rule: self.expire_after.map_or(old.is_lifecycle_rule, |new| {
                 new.is_some() && self.is_lifecycle_rule
             }),
@@ -76,7 +80,10 @@ impl ChangePolicy {
         if known.is_none() && policies.0.len() >= MAX_POLICIES {
             return Err(Rejection::TooManyPolicies);
         }
-        if row.settings.copies != old.copies || row.is_removed() {
+        if row.settings.copies != old.copies
+            || row.settings.data_shards != old.data_shards
+            || row.is_removed()
+        {
             row.pending = Some(id);
         }
         if context.records_history() && !row.ignores_slash && Policies::spellings(&self.prefix).len() > 1 {

@@ -12,7 +12,9 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkCopy, ChunkRow, ClusterRow, CopyState, DiskEvidence, NodeRow};
+use crate::row::{
+    ChunkCopy, ChunkRow, ClusterRow, CopyState, DiskEvidence, Form, MAX_DATA_SHARDS, NodeRow, PARITY_SHARDS,
+};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
@@ -67,9 +69,34 @@ pub struct HeldChunk {
     pub hash: ContentHash,
     /// Size of the chunk.
     pub size: ByteSize,
+    /// What the node has: [`Form::Whole`], [`Form::Split`] or [`Form::Shard`].
+    #[serde(default, rename = "form@16")]
+    pub form: Form,
+    /// The node has just made the shard from verified content.
+    #[serde(default, rename = "is_new_shard@16")]
+    pub is_new_shard: bool,
 }
 
 impl HeldChunk {
+    /// Returns a whole copy.
+    pub const fn whole(chunk: ChunkId, hash: ContentHash, size: ByteSize) -> Self {
+        Self {
+            chunk,
+            hash,
+            size,
+            form: Form::Whole,
+            is_new_shard: false,
+        }
+    }
+
+    /// Returns the form without the states that only a decision can give to a copy.
+    const fn reported_form(&self) -> Form {
+        match self.form {
+            Form::Refuted(shard) => Form::Shard(shard),
+            form => form.without_task(),
+        }
+    }
+
     /// Returns the rows of the current and of the previous content.
     fn rows<'v>(&self, view: &'v View, context: &Context) -> [Option<(&'v ChunkId, &'v ChunkRow)>; 2] {
         let previous = view.chunks.get_key_value(&self.chunk.previous());
@@ -237,10 +264,11 @@ impl RecordInventory {
         counts: &mut InventoryCounts,
     ) {
         if context.has_content(row, &held.hash, held.size) {
-            let mut changed = self.with_copy(id, row, node, (view, context), mutations, counts);
+            let mut changed = self.with_copy(held, (id, row), node, (view, context), mutations, counts);
             let is_measured = context.checks_uploads()
                 && node.kind().confirms_uploads()
-                && id.as_str() == held.hash.as_str();
+                && id.as_str() == held.hash.as_str()
+                && held.form.shard().is_none();
             if is_measured && (held.size != row.size || !row.other_sizes.is_empty()) {
                 changed.get_or_insert_with(|| row.clone()).record_size(
                     &self.node,
@@ -272,7 +300,9 @@ impl RecordInventory {
             replicas: vec![ChunkCopy {
                 node: self.node.clone(),
                 state: CopyState::Stored,
+                form: held.reported_form(),
             }],
+            codings: Vec::new(),
             is_lost: false,
             needs: Vec::new(),
             other_sizes: Vec::new(),
@@ -282,8 +312,8 @@ impl RecordInventory {
     /// Returns the row with the copy of the node, if that changes it.
     fn with_copy(
         &self,
-        id: &ChunkId,
-        row: &ChunkRow,
+        held: &HeldChunk,
+        (id, row): (&ChunkId, &ChunkRow),
         node: &NodeRow,
         (view, context): (&View, &Context),
         mutations: &mut Vec<Mutation>,
@@ -298,23 +328,33 @@ impl RecordInventory {
             return None;
         }
         let mut changed = row.clone();
-        match row.copy_on(&self.node).map(|replica| replica.state) {
-            Some(CopyState::Stored | CopyState::Deleting) => return None,
-            Some(CopyState::Assigned | CopyState::Fetching | CopyState::Missing) => {
-                changed.set_state(&self.node, CopyState::Stored);
+        let form = held.reported_form();
+        match row
+            .copy_on(&self.node)
+            .map(|replica| (replica.state, replica.form))
+        {
+            Some((CopyState::Deleting, _)) => return None,
+            Some((CopyState::Stored, known)) => {
+                changed.set_copy(&self.node, CopyState::Stored, known.after_report(form));
+                return (changed != *row).then_some(changed);
+            }
+            Some((_, Form::Refuted(shard))) if form == Form::Shard(shard) && !held.is_new_shard => {
+                return None;
+            }
+            Some((CopyState::Assigned | CopyState::Fetching | CopyState::Missing, _)) => {
                 mutations.push(Mutation::DeleteTask(self.node.clone(), id.clone()));
             }
             None => {
+                // After a restore, the row may still name the whole copies that these shards have replaced.
+                let further = form.shard().map_or(0, |_| MAX_DATA_SHARDS + PARITY_SHARDS);
+                let limit = self.max_copies.saturating_add(further.into());
                 let on_removed = |node| mutations.push(Mutation::DeleteTask(node, id.clone()));
-                if !make_room(&mut changed, self.max_copies, view, on_removed) {
+                if !make_room(&mut changed, limit, view, on_removed) {
                     return None;
                 }
-                changed.replicas.push(ChunkCopy {
-                    node: self.node.clone(),
-                    state: CopyState::Stored,
-                });
             }
         }
+        changed.set_copy(&self.node, CopyState::Stored, form);
         counts.is_needed |= was_drained;
         counts.has_upload |=
             row.state_on(&self.node) == Some(CopyState::Assigned) && row.created_at > node.disk.since;
@@ -393,11 +433,7 @@ mod tests {
     }
 
     fn held(chunk: &str, hash: &str) -> HeldChunk {
-        HeldChunk {
-            chunk: chunk.into(),
-            hash: ContentHash::from(hash),
-            size: ByteSize::new(100),
-        }
+        HeldChunk::whole(chunk.into(), ContentHash::from(hash), ByteSize::new(100))
     }
 
     fn inventory(node: &str, held: Vec<HeldChunk>, missing: &[&str]) -> Command {

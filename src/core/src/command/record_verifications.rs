@@ -1,6 +1,7 @@
 //! Records what a node could read, and starts the deletions that this justifies.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +11,10 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
 use crate::repair::addresses_to_test;
 use crate::response::Response;
-use crate::row::{Cause, ChunkRow, CopyState, NodeRow, Reach, Sighting, TaskKind, TaskReason, TaskRow};
+use crate::row::{
+    Cause, ChunkCopy, ChunkRow, CopyState, Form, NodeRow, Reach, Shard, Sighting, TaskKind, TaskReason,
+    TaskRow,
+};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -54,9 +58,66 @@ pub struct Verification {
     /// The `host:port` at which the good copies were read, as far as the node has named them.
     #[serde(default, rename = "addresses@16")]
     pub addresses: Vec<(NodeId, String)>,
+    /// The nodes that were asked for a shard instead of the whole chunk, each with that shard.
+    #[serde(default, rename = "shards@16")]
+    pub shards: Vec<(NodeId, Shard)>,
+    /// Those of `bad` whose shard differs from a new encoding of the verified chunk.
+    #[serde(default, rename = "refuted@16")]
+    pub refuted: Vec<NodeId>,
 }
 
 impl Verification {
+    /// Returns the shard that a node was asked for; `None` for the whole chunk.
+    fn shard_on(&self, node: &NodeId) -> Option<Shard> {
+        self.shards
+            .iter()
+            .find(|(other, _)| other == node)
+            .map(|(_, shard)| *shard)
+    }
+
+    /// Returns true if what counts of a copy was read, and is good.
+    fn proves(&self, copy: &ChunkCopy) -> bool {
+        self.good.contains(&copy.node) && self.shard_on(&copy.node) == copy.form.shard()
+    }
+
+    /// Returns the result without the answers about something else than the nodes have now. The form of a copy may have changed
+    /// meanwhile, and a whole chunk from the holder of a shard was assembled from others.
+    fn about_current_forms(mut self, row: Option<&ChunkRow>) -> Self {
+        let is_outdated = |copy: &&ChunkCopy| {
+            let asked = self.shard_on(&copy.node);
+            asked != copy.form.shard() && asked.is_none_or(|shard| copy.form != Form::Split(shard))
+        };
+        let outdated: Vec<_> = row
+            .iter()
+            .flat_map(|row| &row.replicas)
+            .filter(is_outdated)
+            .collect();
+        for nodes in [&mut self.good, &mut self.bad, &mut self.unreachable] {
+            nodes.retain(|node| outdated.iter().all(|copy| copy.node != *node));
+        }
+        self
+    }
+
+    /// Stops counting the shards that the witness has found false. It has decoded the chunk, so the others must suffice.
+    fn refute(&self, row: &mut ChunkRow) {
+        let is_refuted = |copy: &ChunkCopy| {
+            copy.form.shard().is_some() && self.refuted.contains(&copy.node) && self.bad.contains(&copy.node)
+        };
+        if self.refuted.is_empty()
+            || row.strength(|copy| copy.state == CopyState::Stored && !is_refuted(copy)) == 0
+        {
+            return;
+        }
+        for copy in row
+            .replicas
+            .iter_mut()
+            .filter(|copy| copy.state == CopyState::Stored && is_refuted(copy))
+        {
+            copy.state = CopyState::Missing;
+            copy.form = copy.form.shard().map_or(Form::Whole, Form::Refuted);
+        }
+    }
+
     /// Returns the result without the failures that the limits of the nodes explain.
     fn without_excused(&self, witness: &NodeId, task: &TaskRow, view: &View) -> Self {
         // Current nodes audit with a few bytes, so they still find a throttled node that hangs.
@@ -136,7 +197,9 @@ impl RecordVerifications {
             let Some(result) = results.get(&task.id).filter(is_fresh) else {
                 continue;
             };
-            let result = &result.without_excused(&self.node, task, view);
+            let result = &result
+                .without_excused(&self.node, task, view)
+                .about_current_forms(view.chunks.get(id));
             let mut end = Some(Mutation::DeleteTask(self.node.clone(), id.clone()));
             // A newer row has other content than the node has read.
             if let Some(known) = view
@@ -149,13 +212,34 @@ impl RecordVerifications {
                     .as_ref()
                     .and_then(|leaving| view.nodes.get_key_value(leaving))
                 {
+                    Some(_) if task.reason == TaskReason::Coding => {
+                        let deletions = self.finish_conversion((id, &mut row), result, view, context);
+                        started += deletions.len() as u64;
+                        cancelled += u64::from(deletions.is_empty());
+                        for (node, reason) in deletions {
+                            end.take_if(|_| node == self.node);
+                            let deletion = NewTask {
+                                request,
+                                reason,
+                                time: self.time,
+                                context,
+                            };
+                            mutations.push(deletion.of(
+                                TaskKind::Delete,
+                                (&node, id, row.size),
+                                Some(self.node.clone()),
+                            ));
+                        }
+                    }
                     Some((leaving, node))
                         if self.can_spare(&row, (leaving, node), result, view, context)
                             && !has_counterpart(id, leaving, view) =>
                     {
                         started += 1;
                         end.take_if(|_| *leaving == self.node);
-                        if node.serves_reads() && row.state_on(leaving) != Some(CopyState::Missing) {
+                        let is_on_disk = row.state_on(leaving) != Some(CopyState::Missing)
+                            || matches!(row.form_on(leaving), Form::Refuted(_));
+                        if node.serves_reads() && is_on_disk {
                             row.set_state(leaving, CopyState::Deleting);
                             let deletion = NewTask {
                                 request,
@@ -183,7 +267,7 @@ impl RecordVerifications {
             mutations.extend(end);
         }
         if context.weighs_witnesses() {
-            self.note_failed_fetches(&results, view, &mut findings);
+            self.note_failed_fetches(&results, view, &mut findings, &mut mutations);
         }
         self.record_findings(&findings, view, context, &mut mutations);
         Effects {
@@ -198,6 +282,7 @@ impl RecordVerifications {
         results: &BTreeMap<TaskId, &Verification>,
         view: &View,
         findings: &mut BTreeMap<NodeId, Findings>,
+        mutations: &mut Vec<Mutation>,
     ) {
         let fetches = view
             .tasks
@@ -207,7 +292,15 @@ impl RecordVerifications {
             let Some((row, result)) = view.chunks.get(chunk).zip(results.get(&task.id)) else {
                 continue;
             };
-            let result = result.without_excused(&self.node, task, view);
+            let result = result
+                .without_excused(&self.node, task, view)
+                .about_current_forms(Some(row));
+            // A fetch that has decoded the chunk may have found false shards.
+            let mut changed = row.clone();
+            result.refute(&mut changed);
+            if changed != *row && row.is_referenced() && row.created_at <= task.created_at {
+                mutations.push(Mutation::PutChunk(chunk.clone(), changed));
+            }
             for id in row.nodes_in(CopyState::Stored).filter(|id| {
                 view.nodes
                     .get(*id)
@@ -227,37 +320,96 @@ impl RecordVerifications {
         view: &View,
         context: &Context,
     ) -> bool {
+        self.is_enough(row, Some((id, leaving)), result, view, context)
+            && row.state_on(id).is_some_and(|state| state != CopyState::Deleting)
+            && (leaving.serves_reads() || leaving.drain().is_some())
+            && !leaving.disk.may_be_foreign(row.created_at)
+    }
+
+    /// Returns true if the copies that were just read, and are still stored, have the wanted strength without one that is leaving.
+    fn is_enough(
+        &self,
+        row: &ChunkRow,
+        leaving: Option<(&NodeId, &NodeRow)>,
+        result: &Verification,
+        view: &View,
+        context: &Context,
+    ) -> bool {
         let counts = if context.keeps_foreign_chunks() {
             NodeRow::justifies_deletion
         } else {
             NodeRow::proves_copy
         };
+        let (leaving_id, leaving) = leaving.unzip();
         // Nodes behind one address count once, and not at all if it is the address of the copy to give up.
-        let mut addresses = BTreeSet::from_iter(leaving.serves_reads().then(|| leaving.endpoint()));
+        let mut addresses =
+            BTreeSet::from_iter(leaving.filter(|node| node.serves_reads()).map(NodeRow::endpoint));
         let good = row.strength(|copy| {
-            let other = &copy.node;
+            let is_other = Some(&copy.node) != leaving_id && copy.state == CopyState::Stored;
             let Some(node) = view
                 .nodes
-                .get(other)
-                .filter(|_| other != id && copy.state == CopyState::Stored)
+                .get(&copy.node)
+                .filter(|node| is_other && counts(node, row.created_at))
             else {
                 return false;
             };
-            if !counts(node, row.created_at) {
-                return false;
-            }
             if !node.kind().can_be_verified() {
-                return !leaving.kind().can_be_verified();
+                return leaving.is_some_and(|leaving| !leaving.kind().can_be_verified());
             }
             // A verifier may read its own copy from its disk, which says nothing about its address.
-            let is_untested = context.knows_routes() && *other == self.node && node.disk.reach.failures > 0;
+            let is_untested =
+                context.knows_routes() && copy.node == self.node && node.disk.reach.failures > 0;
             let is_distinct = context.knows_routes() && node.proves_its_id();
-            result.good.contains(other) && !is_untested && (is_distinct || addresses.insert(node.endpoint()))
+            result.proves(copy) && !is_untested && (is_distinct || addresses.insert(node.endpoint()))
         });
         good >= row.wanted(self.wanted as usize).max(1)
-            && row.state_on(id).is_some_and(|state| state != CopyState::Deleting)
-            && (leaving.serves_reads() || leaving.drain().is_some())
-            && !leaving.disk.may_be_foreign(row.created_at)
+    }
+
+    /// Takes the last step of a conversion, if the verified copies that it leaves are enough. Returns the nodes that have to delete
+    /// something, with the reasons for their tasks.
+    ///
+    /// If the witness has read shards, the whole copies beside them are cut. If it has read only whole copies, all shards are deleted.
+    fn finish_conversion(
+        &self,
+        (id, row): (&ChunkId, &mut ChunkRow),
+        result: &Verification,
+        view: &View,
+        context: &Context,
+    ) -> Vec<(NodeId, TaskReason)> {
+        let (mut after, mut deletions) = (row.clone(), Vec::new());
+        for copy in after
+            .replicas
+            .iter_mut()
+            .filter(|copy| copy.state == CopyState::Stored)
+        {
+            let may_delete =
+                |node: &Arc<NodeRow>| node.serves_reads() && !node.disk.may_be_foreign(row.created_at);
+            if !view.nodes.get(&copy.node).is_some_and(may_delete) || has_counterpart(id, &copy.node, view) {
+                continue;
+            }
+            match copy.form {
+                Form::Split(shard)
+                    if result.shard_on(&copy.node) == Some(shard) && shard.data == row.data_shards() =>
+                {
+                    // Cutting only some copies would leave a layout that nothing has planned.
+                    if !result.good.contains(&copy.node) || copy.node == self.node {
+                        return Vec::new();
+                    }
+                    copy.form = Form::Cutting(shard);
+                    deletions.push((copy.node.clone(), TaskReason::Coding));
+                }
+                Form::Shard(_) if result.shards.is_empty() => {
+                    copy.set_state(CopyState::Deleting);
+                    deletions.push((copy.node.clone(), TaskReason::Surplus));
+                }
+                _ => {}
+            }
+        }
+        if !self.is_enough(&after, None, result, view, context) {
+            return Vec::new();
+        }
+        *row = after;
+        deletions
     }
 
     /// Returns the reach of a node with the addresses at which the witness has read from it.
@@ -404,11 +556,21 @@ fn without_bad_copies(
         }
         found.has_passed |= result.good.contains(id);
         found.failure = found.failure.max(result.failure_of(id));
+        let is_beside = known.form_on(id).shard().is_none() && result.shard_on(id).is_some();
+        if is_bad && is_beside {
+            // The whole copy was not read. Its node writes the shard again.
+            row.set_copy(id, CopyState::Stored, Form::Whole);
+            continue;
+        }
+        if result.refuted.contains(id) {
+            continue;
+        }
         // The answer may come from another machine, and an inventory may be newer than it.
         if is_bad && is_credible && !node.is_unreachable() && node.disk.listed_at < task.created_at {
             found.has_lost_copy = true;
             row.set_state(id, CopyState::Missing);
         }
     }
+    result.refute(&mut row);
     row
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::TaskRef;
 use crate::effects::{Effects, Mutation};
 use crate::response::Response;
-use crate::row::{CopyState, NodeRow, TaskKind};
+use crate::row::{CopyState, Form, NodeRow, TaskKind};
 use crate::view::{ReadSet, View};
 
 /// Ends deletions that nodes are no longer told. They may have happened, so the copies are missing until an inventory lists them.
@@ -35,10 +35,12 @@ impl RevokeDeletions {
         for name in self.tasks.iter().collect::<BTreeSet<_>>() {
             let is_deletion = name.find(view).is_some_and(|task| task.kind == TaskKind::Delete);
             if let Some(known) = view.chunks.get(&name.chunk).filter(|_| is_deletion) {
-                chunks
-                    .entry(name.chunk.clone())
-                    .or_insert_with(|| known.clone())
-                    .set_state(&name.node, CopyState::Missing);
+                let row = chunks.entry(name.chunk.clone()).or_insert_with(|| known.clone());
+                match row.form_on(&name.node) {
+                    // A cut leaves the shard in any case.
+                    Form::Cutting(shard) => row.set_copy(&name.node, CopyState::Stored, Form::Shard(shard)),
+                    _ => row.set_state(&name.node, CopyState::Missing),
+                }
                 nodes.insert(&name.node);
                 mutations.push(Mutation::DeleteTask(name.node.clone(), name.chunk.clone()));
             }

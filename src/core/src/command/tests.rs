@@ -9,7 +9,7 @@ use crate::id::NodeId;
 use crate::repair::{Condition, Hold, hold};
 use crate::row::CopyState::{self, Deleting, Missing, Stored};
 use crate::row::capability::{CHUNKS_HTTP, DISK_FAULT, INCARNATION, VERIFIES};
-use crate::row::{DiskFault, TaskReason};
+use crate::row::{DiskFault, Form, TaskReason};
 use crate::testing::{
     DRAIN, INACTIVE_AFTER, NewFile, TASK_TIME, World, locations, mark_inactive, register, set_state,
 };
@@ -97,6 +97,8 @@ fn verify_for(world: &mut World, node: &str, leaving: Option<&str>, good: &[&str
         unreachable: Vec::new(),
         causes: Vec::new(),
         addresses: Vec::new(),
+        refuted: Vec::new(),
+        shards: Vec::new(),
     };
     Command::RecordVerifications(RecordVerifications {
         node: node.into(),
@@ -135,6 +137,8 @@ fn report(world: &mut World, sequence: u64, last_removal: u64) -> Result<Respons
             chunk: "a".into(),
             hash: row.hash,
             size: row.size,
+            form: Form::Whole,
+            is_new_shard: false,
         })),
         removed: Vec::from_iter(is_removal.then(|| "a".into())),
         missing: Vec::new(),
@@ -209,6 +213,8 @@ fn copy_that_another_cluster_may_need_is_kept_and_replaces_no_other() {
                 chunk: "a".into(),
                 hash: row.hash,
                 size: row.size,
+                form: Form::Whole,
+                is_new_shard: false,
             }],
             removed: Vec::new(),
             missing: Vec::new(),

@@ -10,7 +10,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkCopy, ChunkRow, CopyState};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, Form};
 use crate::view::{ReadSet, View};
 
 /// Records a report of nodes that they store a chunk now, or no longer.
@@ -217,7 +217,7 @@ impl UpdateChunkLocations {
                         node: node.clone(),
                     });
                 }
-                replica.state = CopyState::Stored;
+                replica.set_state(CopyState::Stored);
                 continue;
             }
             if !make_room(&mut changed, self.max_copies, view, drop) {
@@ -229,6 +229,7 @@ impl UpdateChunkLocations {
             changed.replicas.push(ChunkCopy {
                 node: node.clone(),
                 state: CopyState::Stored,
+                form: Form::Whole,
             });
         }
         Ok(changed)
@@ -241,6 +242,7 @@ fn expect_copy(chunk: &mut ChunkRow, node: &NodeId) {
         chunk.replicas.push(ChunkCopy {
             node: node.clone(),
             state: CopyState::Assigned,
+            form: Form::Whole,
         });
     }
 }

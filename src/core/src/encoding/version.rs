@@ -32,6 +32,9 @@ impl Version {
     /// First version in which a log entry can have several commands, and a commit the nodes' confirmations.
     pub const SHARED_ENTRIES: Self = Self(16);
 
+    /// First version with shards.
+    pub const SHARDS: Self = Self(16);
+
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(16);
     /// The next version, which only tests support.

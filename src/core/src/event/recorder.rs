@@ -113,7 +113,7 @@ impl<'t> Recorder<'t> {
                 size: new.size,
                 replicas: new.replicas.as_slice().into(),
             });
-            if !new.needs.is_empty() {
+            if new.has_policy() {
                 record(ChunkChanged::Reassess);
             }
             return;
@@ -134,7 +134,7 @@ impl<'t> Recorder<'t> {
                 replicas: new.replicas.as_slice().into(),
             });
         }
-        let has_policy = old != new && !(old.needs.is_empty() && new.needs.is_empty());
+        let has_policy = old != new && (old.has_policy() || new.has_policy());
         if new.is_referenced() && (has_policy || old.is_referenced() && old.home != new.home) {
             record(ChunkChanged::Reassess);
         }

@@ -3,7 +3,7 @@
 use super::{Change, ChangeKind, ChunkChanged, FileChanged, FileContent, NodeChanged, TaskChanged};
 use crate::command::{LocationChange, NodeStateChange};
 use crate::id::NodeId;
-use crate::row::{ChunkCopy, CopyState, NodeStats, NodeStatus, TaskKind, TaskReason};
+use crate::row::{ChunkCopy, CopyState, Form, NodeStats, NodeStatus, TaskKind, TaskReason};
 use crate::testing::{
     NewFile, TASK_TIME, World, assign, beats, delete, locations, mark_inactive, register, release, set_state,
     unregister,
@@ -26,6 +26,7 @@ fn replicas<const N: usize>(replicas: [(&str, CopyState); N]) -> Box<[ChunkCopy]
     let replica = |(node, state): (&str, CopyState)| ChunkCopy {
         node: NodeId::from(node),
         state,
+        form: Form::Whole,
     };
     replicas.map(replica).into()
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{ChunkId, FileId, NodeId};
 use crate::row::{
-    ChunkRow, CopyState, FileRow, NodeRow, PolicyRow, ReleaseRow, Row, TaskKind, TaskRow, users,
+    ChunkRow, CopyState, FileRow, Form, NodeRow, PolicyRow, ReleaseRow, Row, TaskKind, TaskRow, users,
 };
 use crate::units::Timestamp;
 
@@ -149,7 +149,11 @@ impl<'a> RowLookup<'a> {
 
     fn needs_match_files(&self) -> Result<(), String> {
         let mut needs: BTreeMap<&ChunkId, BTreeMap<u32, u32>> = BTreeMap::new();
+        let mut codings: BTreeMap<&ChunkId, BTreeMap<u8, u32>> = BTreeMap::new();
         for (file, chunk) in self.listed.keys() {
+            if let Some(data) = self.files[file].policies.data_shards {
+                *codings.entry(chunk).or_default().entry(data).or_default() += 1;
+            }
             if let Some(copies) = self.files[file].policies.copies {
                 *needs.entry(chunk).or_default().entry(copies).or_default() += 1;
             }
@@ -159,6 +163,12 @@ impl<'a> RowLookup<'a> {
             let expected: Vec<_> = needs.remove(id).unwrap_or_default().into_iter().collect();
             if chunk.needs != expected {
                 return Err(format!("the files of chunk {id} need {expected:?}: {chunk:?}"));
+            }
+            let expected: Vec<_> = codings.remove(id).unwrap_or_default().into_iter().collect();
+            if chunk.codings != expected {
+                return Err(format!(
+                    "the files of chunk {id} allow the data shards {expected:?}: {chunk:?}"
+                ));
             }
         }
         Ok(())
@@ -175,15 +185,20 @@ impl<'a> RowLookup<'a> {
         }
     }
 
-    /// A task fetches an expected copy or deletes one in the state `Deleting`. A verification needs no copy.
+    /// A task fetches an expected copy, deletes one in the state `Deleting`, or changes the form of a stored one. A verification needs no copy.
     fn tasks_match_replicas(&self) -> Result<(), String> {
         for ((node, chunk), task) in &self.tasks {
             let replica = self.chunks.get(chunk).and_then(|row| row.copy_on(node));
             let state = replica.map(|replica| replica.state);
+            let form = replica.map_or(Form::Whole, |replica| replica.form);
+            let is_cutting = matches!(form, Form::Cutting(_));
             let fits = match task.kind {
-                TaskKind::Replicate => state.is_some_and(CopyState::is_expected),
+                TaskKind::Replicate => {
+                    state.is_some_and(CopyState::is_expected) || form.is_changing() && !is_cutting
+                }
+                TaskKind::Delete if task.is_cut() => is_cutting,
                 TaskKind::Delete => state == Some(CopyState::Deleting),
-                TaskKind::Verify => state != Some(CopyState::Deleting),
+                TaskKind::Verify => state != Some(CopyState::Deleting) && !form.is_changing(),
             };
             if !fits {
                 return Err(format!(
@@ -206,6 +221,7 @@ impl<'a> RowLookup<'a> {
             match replica.state {
                 CopyState::Deleting => kind != Some(TaskKind::Delete),
                 CopyState::Fetching => kind != Some(TaskKind::Replicate),
+                CopyState::Stored if replica.form.is_changing() => kind.is_none(),
                 _ => false,
             }
         });
@@ -228,6 +244,12 @@ impl<'a> RowLookup<'a> {
         for replica in &chunk.replicas {
             if !seen.insert(&replica.node) {
                 return Err(format!("two replicas on node {}", replica.node));
+            }
+            let is_stored = replica.state == CopyState::Stored;
+            if replica.form.is_changing() && !is_stored
+                || matches!(replica.form, Form::Refuted(_)) && is_stored
+            {
+                return Err(format!("the form of {replica:?} does not fit its state"));
             }
             if !self.nodes.contains_key(&replica.node) {
                 return Err(format!("a replica on node {}, which has no row", replica.node));

@@ -102,7 +102,7 @@ impl Topology {
     }
 
     /// Returns the worst placed copy among `some`, which are part of `nodes`.
-    fn worst_of<'a>(
+    pub(crate) fn worst_of<'a>(
         &self,
         some: impl Iterator<Item = &'a NodeId>,
         nodes: &[NodeId],

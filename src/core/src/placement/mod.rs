@@ -20,6 +20,7 @@ mod explain;
 mod headroom;
 mod misplaced;
 mod plan;
+mod shards;
 mod sleepers;
 mod spread;
 #[cfg(test)]

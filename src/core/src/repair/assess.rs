@@ -29,6 +29,8 @@ pub struct RepairPolicy {
 /// State of a chunk's copies, and what is needed to repair it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChunkHealth {
+    /// Strength that the chunk should have.
+    pub wanted: usize,
     /// Number of further nodes that need a copy.
     pub missing: usize,
     /// Nodes with an assigned copy that no client delivered in time. They need a task to fetch it.
@@ -87,7 +89,7 @@ pub fn assess(
         list.retain(can_replace);
     }
     let (is_old, mut lost) = (now.since(chunk.created_at) >= delay, Vec::new());
-    for ChunkCopy { node: id, state } in &chunk.replicas {
+    for ChunkCopy { node: id, state, .. } in &chunk.replicas {
         if *state == CopyState::Deleting || !can_replace(id) {
             continue;
         }
@@ -133,7 +135,9 @@ pub fn assess(
     let is_abandoned =
         !chunk.was_stored() && chunk.nodes_in(CopyState::Missing).count() >= MAX_FAILED_TARGETS;
     if health.has_source && !is_abandoned {
-        health.missing = policy.wanted.saturating_sub(chunk.strength_on(&health.counted));
+        health.missing = policy
+            .wanted
+            .saturating_sub(chunk.planned_strength(|copy| health.counted.contains(&copy.node)));
     }
     health.lacking_since = lacking_since(chunk, policy.wanted, chunk.strength_on(&health.available), lost);
     health
@@ -249,6 +253,7 @@ impl ChunkHealth {
             }
         }
         let health = Self {
+            wanted: policy.wanted,
             missing: 0,
             undelivered: Vec::new(),
             forgettable: Vec::new(),

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::{
     ChunkCounts, ChunkSummary, Finding, HealthCounts, Imbalance, NodeLookup, RepairMemory, Standing,
-    TaskClass, Workload, awaits_upload, has_lost_disk,
+    TaskClass, Workload, awaits_upload, can_take_shards, has_lost_disk,
 };
 use crate::NodeMap;
 use crate::engine::ScanCursor;
@@ -162,6 +162,22 @@ impl Backlog {
             }
         }
         backlog
+    }
+
+    /// Has all chunks planned again if these nodes may end an obstacle to coding. Call it first, and only if a policy asks for shards.
+    pub fn look_for_shard_nodes(&mut self, nodes: &Arc<NodeMap>) {
+        // With more nodes than this, one more hardly ever makes the difference. The routine pass covers that.
+        const PLENTY: usize = 64;
+        let count = |nodes: &NodeMap| {
+            let usable = nodes.topology.nodes_with_space();
+            usable
+                .filter(|(id, has_space)| *has_space && nodes.node(id).is_some_and(can_take_shards))
+                .take(PLENTY)
+                .count()
+        };
+        if !Arc::ptr_eq(&self.nodes, nodes) && count(nodes) > count(&self.nodes) {
+            self.request_pass(PassReason::Spread);
+        }
     }
 
     /// Takes the nodes of a new round. `most_copies` is the highest number of copies that a policy asks for.

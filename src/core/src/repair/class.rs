@@ -22,13 +22,15 @@ pub enum TaskClass {
     Trim,
     /// Copies move from full nodes to emptier ones.
     Rebalance,
+    /// Chunks are converted to shards, or back.
+    Coding,
     /// Copies that no file needs are deleted.
     Garbage,
 }
 
 impl TaskClass {
     /// All classes, most urgent first.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::LastCopy,
         Self::FewCopies,
         Self::UnderTarget,
@@ -36,6 +38,7 @@ impl TaskClass {
         Self::Drain,
         Self::Trim,
         Self::Rebalance,
+        Self::Coding,
         Self::Garbage,
     ];
 
@@ -49,6 +52,7 @@ impl TaskClass {
             Self::Drain => "drain",
             Self::Trim => "trim",
             Self::Rebalance => "rebalance",
+            Self::Coding => "coding",
             Self::Garbage => "garbage",
         }
     }
@@ -69,6 +73,7 @@ impl From<TaskReason> for TaskClass {
             TaskReason::Draining => Self::Drain,
             TaskReason::Surplus | TaskReason::Audit => Self::Trim,
             TaskReason::Rebalance => Self::Rebalance,
+            TaskReason::Coding => Self::Coding,
             TaskReason::Unreferenced | TaskReason::Replaced => Self::Garbage,
         }
     }

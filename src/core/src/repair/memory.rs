@@ -86,6 +86,11 @@ impl RepairMemory {
         }
     }
 
+    /// Returns the node that a chunk moves away from.
+    pub fn moves_from(&self, chunk: &ChunkId) -> Option<&NodeId> {
+        self.surplus.get(&digest(chunk))?.from.as_ref()
+    }
+
     /// Returns true if a chunk had surplus copies, or moves.
     pub fn has_surplus(&self, chunk: &ChunkId) -> bool {
         !self.surplus.is_empty() && self.surplus.contains_key(&digest(chunk))

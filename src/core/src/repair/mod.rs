@@ -30,6 +30,7 @@ mod drain_obstacle;
 mod forecast;
 mod garbage;
 mod health_counts;
+mod layout;
 mod memory;
 mod missing_disk;
 mod node_liveness;
@@ -71,6 +72,7 @@ pub use drain_obstacle::{ChunkClaim, DrainCheck, Obstacle, repair_obstacle};
 pub use forecast::Forecast;
 pub use garbage::{DueCopies, GarbageCheck, is_kept_copy};
 pub use health_counts::HealthCounts;
+pub use layout::{CodingObstacle, CodingRules, Layout, can_take_shards};
 pub use memory::RepairMemory;
 pub use missing_disk::{Listed, is_listed_loss, missing_disk};
 pub use node_liveness::NodeLiveness;
@@ -84,7 +86,9 @@ pub use replacement::{PageVerdict, ReplacementCheck, ReplacementChecks};
 pub use sieve::Sieve;
 pub use standing::{Access, Reason, Standing, readable_on, strength_by};
 pub use successors::{Successors, earlier_ids};
-pub use verification::{address_sharers, addresses_to_test, choose_verifier, holders_to_verify};
+pub use verification::{
+    address_sharers, addresses_to_test, choose_verifier, copies_to_verify, holders_to_verify,
+};
 pub use witnesses::{BrokenLink, Witnesses};
 pub use workload::{TaskLimits, Workload};
 

@@ -206,6 +206,7 @@ mod tests {
             is_lost: false,
             needs: Vec::new(),
             other_sizes: Vec::new(),
+            codings: Vec::new(),
         };
         for (verifiers, has_audits, is_trusted) in [
             (&["n1", "n2"][..], true, true),

@@ -3,21 +3,23 @@
 //! Each chunk is assessed on its own. Then nodes are chosen for the missing copies, most urgent first, within the
 //! limits on tasks and bandwidth. A [`Finding`] tells the caller when to plan a chunk again.
 
+mod coding;
 mod targets;
 #[cfg(test)]
 mod tests;
 mod trim;
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use super::{
-    ChunkHealth, ChunkSummary, Condition, Imbalance, NodeLookup, Reason, RepairMemory, RepairPolicy,
-    Standing, TaskClass, Workload, assess, drains_verifiable_copy, readable_on,
+    ChunkHealth, ChunkSummary, CodingRules, Condition, Imbalance, Layout, NodeLookup, Reason, RepairMemory,
+    RepairPolicy, Standing, TaskClass, Workload, assess, drains_verifiable_copy, readable_on,
 };
 use crate::command::{CopyPlan, TrimPlan, VerificationPlan};
 use crate::id::{ChunkId, NodeId, Stage, digest};
 use crate::placement::{self, Topology};
-use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskReason};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeRow, TaskReason};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Input for planning a page.
@@ -32,6 +34,8 @@ pub struct RepairRound<'a, N> {
     pub placement: placement::PlacementPolicy,
     /// Time for which surplus copies are kept.
     pub trim_after: Millis,
+    /// Settings that decide which chunks are coded.
+    pub coding: CodingRules,
     /// Current time.
     pub now: Timestamp,
     /// Seed for random choices.
@@ -119,6 +123,44 @@ struct ChunkToCopy<'a> {
     replaces: Option<NodeId>,
     /// Only nodes that fetch chunks over HTTP can take a copy.
     over_http: bool,
+    /// What the copies are to be.
+    piece: Piece,
+}
+
+/// The kind of a new copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Piece {
+    /// A whole copy on a further node.
+    Whole,
+    /// A whole copy, which may replace a shard.
+    Grown,
+    /// A shard of a chunk with this many data shards.
+    Shard(u8),
+}
+
+impl Piece {
+    const fn data_shards(self) -> Option<u8> {
+        match self {
+            Self::Whole | Self::Grown => None,
+            Self::Shard(data) => Some(data),
+        }
+    }
+
+    fn size(self, chunk: ByteSize) -> ByteSize {
+        Layout::new(1, self.data_shards().unwrap_or(1)).copy_size(chunk)
+    }
+}
+
+impl ChunkToCopy<'_> {
+    /// Chunks with the same key choose among the same nodes. The most urgent ones come first.
+    fn key(&self) -> (TaskClass, TaskReason, bool, bool) {
+        (
+            self.reason.into(),
+            self.reason,
+            self.over_http,
+            self.piece.data_shards().is_some(),
+        )
+    }
 }
 
 /// Plans the repair of a page of chunks.
@@ -147,9 +189,8 @@ pub fn plan<N: NodeLookup>(
         }
         planner.plan.findings.push(planner.finding);
     }
-    to_copy.sort_by_key(|chunk| (TaskClass::from(chunk.reason), chunk.reason, chunk.over_http));
-    for alike in to_copy.chunk_by(|one, other| (one.reason, one.over_http) == (other.reason, other.over_http))
-    {
+    to_copy.sort_by_key(ChunkToCopy::key);
+    for alike in to_copy.chunk_by(|one, other| one.key() == other.key()) {
         planner.choose_targets(alike);
     }
     planner.plan
@@ -203,9 +244,12 @@ impl<N: NodeLookup> Planner<'_, N> {
                         && !node.kind().sends_inventories()
                         && node.disk.listed_at == Timestamp::EPOCH
                 });
+            // The next inventory would bring a false shard back.
+            let is_refuted =
+                matches!(row.form_on(node), Form::Refuted(_)) && holder.is_some_and(NodeRow::serves_reads);
             if is_drain && self.needs_verification(row) {
                 self.drop_copy(id, row, node, TaskReason::Draining);
-            } else if is_guessed && !is_drain {
+            } else if (is_guessed || is_refuted) && !is_drain {
                 self.drop_copy(id, row, node, TaskReason::Surplus);
             } else {
                 self.finding.has_work = true;
@@ -213,16 +257,24 @@ impl<N: NodeLookup> Planner<'_, N> {
             }
         }
         let is_enough = row.strength_on(&health.available) >= row.wanted(self.round.policy.wanted);
+        let target = self
+            .round
+            .coding
+            .target(id, row, self.round.topology, self.round.policy);
         if is_enough {
-            self.trim(id, row, &health);
+            self.trim(id, row, &health, target);
         } else {
             for target in &health.undelivered {
                 self.finding.has_work |= self.workload.copy_reason(target, id).is_none();
-                self.plan_copy(id, row, target, health.reason, None);
+                self.plan_copy((id, row), target, health.reason, Piece::Whole, None);
             }
+        }
+        if health.missing > 0 && row.has_shards() {
+            return Some(self.restore_strength(id, row, health, target));
         }
         if health.missing > 0 {
             return Some(ChunkToCopy {
+                piece: Piece::Whole,
                 id,
                 row,
                 reason: health.reason,
@@ -231,6 +283,11 @@ impl<N: NodeLookup> Planner<'_, N> {
                 replaces: None,
                 over_http: self.is_served_over_http(row) || drains_verifiable_copy(row, self.round.nodes),
             });
+        }
+        if (row.has_shards() || target.is_coded())
+            && let ControlFlow::Break(chunk) = self.convert(id, row, &health, target)
+        {
+            return chunk;
         }
         if let Some(chunk) = self.plan_extra_copies(id, row, &health) {
             return Some(chunk);
@@ -265,6 +322,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             id,
             row,
             reason: TaskReason::Extra,
+            piece: Piece::Whole,
             kept: health.counted.clone(),
             missing,
             replaces: None,
@@ -325,6 +383,10 @@ impl<N: NodeLookup> Planner<'_, N> {
             kept: available.into_iter().filter(|node| *node != from).collect(),
             missing: 1,
             over_http: self.is_verifiable(&from),
+            piece: row
+                .form_on(&from)
+                .shard()
+                .map_or(Piece::Whole, |shard| Piece::Shard(shard.data)),
             replaces: Some(from),
         })
     }
@@ -402,9 +464,9 @@ impl<N: NodeLookup> Planner<'_, N> {
                 ..
             } = *self.round;
             let readable = readable_on(row, nodes);
-            summary.spread = Some(topology.spread_of(&readable));
+            summary.spread = Some(topology.spread_of_copies(row, &readable));
             summary.is_poorly_spread = topology
-                .shared_domain(&readable, row.wanted(policy.wanted), placement)
+                .shared_domain(&readable, row.wanted_nodes(policy.wanted), placement)
                 .is_some();
             summary.may_be_readable = condition.is_unreadable()
                 && Standing::of_copies(row, nodes)
@@ -420,7 +482,9 @@ impl<N: NodeLookup> Planner<'_, N> {
         if !row.was_stored() {
             return;
         }
-        let mut expected = row.replicas.iter().filter(|replica| replica.state.is_expected());
+        let is_arriving =
+            |replica: &&ChunkCopy| replica.state.is_expected() || matches!(replica.form, Form::Growing(_));
+        let mut expected = row.replicas.iter().filter(is_arriving);
         let under_way = expected.find_map(|replica| self.workload.copy_reason(&replica.node, id));
         let Some(since) = health.lacking_since else {
             if let Some(reason @ (TaskReason::Misplaced | TaskReason::Extra | TaskReason::Rebalance)) =

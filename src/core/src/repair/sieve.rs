@@ -7,9 +7,9 @@ use smallvec::SmallVec;
 use super::{Access, NodeLookup, Standing};
 use crate::id::NodeId;
 use crate::placement::Topology;
-use crate::row::{ChunkCopy, ChunkRow, CopyState};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, Form};
 
-/// Finds *settled* chunks: they have exactly the wanted copies, all of them available and spread as well as possible. Other chunks
+/// Finds *settled* chunks: they have exactly the wanted whole copies, all of them available and spread as well as possible. Other chunks
 /// may be healthy too, which only their assessment shows.
 #[derive(Debug, Clone)]
 pub struct Sieve {
@@ -32,20 +32,23 @@ impl Sieve {
 
     /// Returns true if a chunk belongs to a file, and is settled with the replication `factor`.
     pub fn is_settled(&self, chunk: &ChunkRow, factor: usize) -> bool {
-        chunk.is_referenced() && chunk.wanted(factor) == factor && self.are_settled(&chunk.replicas, factor)
+        chunk.is_referenced()
+            && chunk.codings.is_empty()
+            && chunk.wanted(factor) == factor
+            && self.are_settled(&chunk.replicas, factor)
     }
 
     /// Returns true if a chunk with these copies is settled.
     pub fn are_settled(&self, copies: &[ChunkCopy], wanted: usize) -> bool {
         self.is_settled_on(
-            copies
-                .iter()
-                .map(|copy| (copy.state == CopyState::Stored).then_some(&copy.node)),
+            copies.iter().map(|copy| {
+                (copy.state == CopyState::Stored && copy.form == Form::Whole).then_some(&copy.node)
+            }),
             wanted,
         )
     }
 
-    /// The same for the node of each copy, or `None` for a copy that is not stored.
+    /// The same for the node of each copy, or `None` for a copy that is not stored, or not plainly whole.
     pub fn is_settled_on<'n>(
         &self,
         holders: impl Iterator<Item = Option<&'n NodeId>>,

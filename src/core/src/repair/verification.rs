@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{NodeLiveness, NodeLookup, Standing};
 use crate::id::NodeId;
-use crate::row::{ChunkRow, CopyState};
+use crate::row::{ChunkRow, CopyState, Form, NodeRow, Shard, TaskReason, TaskRow, strength_of};
 
 /// Returns the nodes whose copies can be read to verify them.
 pub fn holders_to_verify<'a>(
@@ -16,6 +16,38 @@ pub fn holders_to_verify<'a>(
             .node(id)
             .is_some_and(|node| node.kind().can_be_verified() && node.serves_reads())
     })
+}
+
+/// Returns the copies that a node has to read for a task to verify, each with the shard to ask for.
+///
+/// Before a cut, these are only the shards, including those beside whole copies: the chunk has to be decoded from them. Before shards
+/// are given up, they are only the whole copies.
+pub fn copies_to_verify<'a>(
+    chunk: &'a ChunkRow,
+    verifier: &NodeId,
+    task: &TaskRow,
+    nodes: &'a impl NodeLookup,
+) -> Vec<(&'a NodeId, Option<Shard>)> {
+    let holders = holders_to_verify(chunk, nodes).map(|id| (id, chunk.form_on(id)));
+    let leaving = task.source.as_ref();
+    if task.reason == TaskReason::Coding {
+        let is_cut = leaving.is_some_and(|id| matches!(chunk.form_on(id), Form::Split(_)));
+        let asked = |form| match form {
+            Form::Split(shard) if is_cut => Some(shard),
+            form => form.shard(),
+        };
+        let copies = holders.map(|(id, form)| (id, asked(form)));
+        return copies.filter(|(_, shard)| shard.is_some() == is_cut).collect();
+    }
+    let others = holders.filter(|(id, _)| Some(*id) != leaving);
+    let mut copies: Vec<_> = others.map(|(id, form)| (id, form.shard())).collect();
+    // Shards that are too few to restore the chunk justify no deletion.
+    let are_useful =
+        leaving.is_none() || strength_of(copies.iter().map(|(_, shard)| *shard).filter(Option::is_some)) > 0;
+    if !are_useful || !nodes.node(verifier).is_some_and(NodeRow::handles_shards) {
+        copies.retain(|(_, shard)| shard.is_none());
+    }
+    copies
 }
 
 /// Chooses a node to verify a chunk: `preferred`, or else a well-suited one, or else any for which `is_eligible` is true.
@@ -35,7 +67,7 @@ pub fn choose_verifier<'a>(
         let has_task = matches!(
             chunk.state_on(id),
             Some(CopyState::Fetching | CopyState::Deleting)
-        );
+        ) || chunk.form_on(id).is_changing();
         // A deletion needs the copies on all reachable nodes. An audit has to find out if a link works again.
         let is_blind = preferred.is_some()
             && Standing::of_copies(chunk, nodes).any(|(holder, copy)| {
@@ -44,9 +76,11 @@ pub fn choose_verifier<'a>(
         !has_task
             && !is_blind
             && !nodes.is_late(id)
-            && nodes
-                .node(id)
-                .is_some_and(|node| node.kind().verifies() && node.serves_reads())
+            && nodes.node(id).is_some_and(|node| {
+                node.kind().verifies()
+                    && node.serves_reads()
+                    && (node.handles_shards() || !chunk.has_shards())
+            })
             && is_eligible(id)
     };
     let all = nodes.verifiers();

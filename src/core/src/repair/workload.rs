@@ -71,6 +71,7 @@ impl Load {
             TaskClass::Misplaced => slots * 6 / 10,
             TaskClass::Drain => slots * 5 / 10,
             TaskClass::Rebalance => slots * 2 / 10,
+            TaskClass::Coding => slots * 15 / 100,
             // These classes only delete.
             TaskClass::Trim | TaskClass::Garbage => 0,
         };
@@ -131,6 +132,9 @@ impl Workload {
         }
         if task.kind == TaskKind::Verify && task.source.is_some() {
             self.verifying.insert(chunk.clone());
+        }
+        if task.kind == TaskKind::Verify && task.reason == TaskReason::Coding && is_reachable {
+            self.queue_transfer(node, task.source.as_ref(), task.size);
         }
         self.take_slots(node, domain, task.kind, task.reason, task.source.as_ref());
         self.is_moving |= is_reachable && matches!(task.reason, TaskReason::Rebalance | TaskReason::Surplus);
@@ -279,6 +283,8 @@ impl Workload {
         let load = self.targets.get(node).copied().unwrap_or_default();
         let limit = match reason {
             TaskReason::Draining => 3 * self.limits.deletions_per_node,
+            // Each of its verifications downloads more than the chunk.
+            TaskReason::Coding => self.limits.deletions_per_node / 2,
             _ => self.limits.deletions_per_node,
         };
         // As with copies, less urgent deletions leave a part of the window to more urgent ones.

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 pub const CHUNKS_HTTP: &str = "chunks-http";
 /// The node executes tasks to verify copies.
 pub const VERIFIES: &str = "verifies";
+/// The node makes, stores, verifies and decodes shards.
+pub const SHARDS: &str = "shards";
 /// The node learns the replicas and the CAs, and keeps backups.
 pub const FOLLOWS: &str = "follows-cluster";
 /// Set by the coordinator for a node that has joined with an invitation. Others take this name from `zephyrfs_tls::joined`.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::{AppliedPolicies, Form, PARITY_SHARDS, Shard};
 use crate::id::{ContentHash, FileId, NodeId, Stage};
 use crate::units::{ByteSize, Timestamp};
 
@@ -41,6 +42,9 @@ pub struct ChunkRow {
     /// Sizes that nodes have measured, if they differ from `size`. Only those of stored copies count.
     #[serde(default, rename = "other_sizes@15")]
     pub other_sizes: Vec<(NodeId, ByteSize)>,
+    /// Like `needs`, for the numbers of data shards above one.
+    #[serde(default, rename = "codings@16")]
+    pub codings: Vec<(u8, u32)>,
 }
 
 /// A copy of a chunk on a node.
@@ -50,6 +54,32 @@ pub struct ChunkCopy {
     pub node: NodeId,
     /// State of the copy.
     pub state: CopyState,
+    /// Whether it is whole or a shard.
+    #[serde(default, rename = "form@16")]
+    pub form: Form,
+}
+
+impl ChunkCopy {
+    /// Returns a whole copy.
+    pub const fn whole(node: NodeId, state: CopyState) -> Self {
+        Self {
+            node,
+            state,
+            form: Form::Whole,
+        }
+    }
+
+    /// Changes the state. Only a stored copy can have a task that changes its form, and clients upload only whole ones.
+    pub(crate) fn set_state(&mut self, state: CopyState) {
+        self.state = state;
+        self.form = match (state, self.form) {
+            (CopyState::Assigned, _) => Form::Whole,
+            (CopyState::Stored, Form::Refuted(shard)) => Form::Shard(shard),
+            (CopyState::Stored, form) => form,
+            (_, form) if form.shard().is_none() => Form::Whole,
+            (_, form) => form.without_task(),
+        };
+    }
 }
 
 /// State of a copy.
@@ -116,6 +146,21 @@ impl ChunkRow {
         Self::wanted_by(&self.needs, self.sharers, default)
     }
 
+    /// Returns the number of nodes that the chunk needs for that strength, in the layout that it has.
+    pub fn wanted_nodes(&self, default: usize) -> usize {
+        (self.wanted(default) + usize::from(self.stored_data_shards())).saturating_sub(1)
+    }
+
+    /// Returns the number of data shards that the chunk has now; 1 as long as a whole copy is stored.
+    pub fn stored_data_shards(&self) -> u8 {
+        let stored = self
+            .replicas
+            .iter()
+            .filter(|copy| copy.state == CopyState::Stored);
+        let data = stored.map(|copy| copy.form.shard().map_or(1, |shard| shard.data));
+        data.min().unwrap_or(1)
+    }
+
     /// Like [`Self::wanted`], from the fields of a row.
     pub fn wanted_by(needs: &[(u32, u32)], sharers: u32, default: usize) -> usize {
         let Some(&(highest, _)) = needs.last() else {
@@ -126,13 +171,28 @@ impl ChunkRow {
         (highest as usize).max(if has_others { default } else { 1 })
     }
 
-    /// Changes the number of files whose policy asks for this number of copies.
-    pub fn count_need(&mut self, copies: u32, files: i64) {
-        let mut needs: BTreeMap<u32, u32> = self.needs.drain(..).collect();
-        let count = needs.entry(copies).or_default();
-        *count = u32::try_from(i64::from(*count) + files).unwrap_or_default();
-        self.needs
-            .extend(needs.into_iter().filter(|(_, files)| *files > 0));
+    /// Returns the lowest number of data shards that any of its files allows. Those without such a policy need whole copies: 1.
+    pub fn data_shards(&self) -> u8 {
+        let with_policy: u64 = self.codings.iter().map(|(_, files)| u64::from(*files)).sum();
+        match self.codings.first() {
+            Some(&(lowest, _)) if with_policy > u64::from(self.sharers) => lowest,
+            Some(_) | None => 1,
+        }
+    }
+
+    /// Changes the number of files to which these policies apply.
+    pub fn count_policies(&mut self, applied: &AppliedPolicies, files: i64) {
+        if let Some(copies) = applied.copies {
+            count_files(&mut self.needs, copies, files);
+        }
+        if let Some(data_shards) = applied.data_shards {
+            count_files(&mut self.codings, data_shards, files);
+        }
+    }
+
+    /// Returns true if a policy of one of its files says how it is stored.
+    pub const fn has_policy(&self) -> bool {
+        !self.needs.is_empty() || !self.codings.is_empty()
     }
 
     /// Returns true if the chunk has been unreferenced since before a time.
@@ -153,12 +213,60 @@ impl ChunkRow {
     /// Changes or adds the copy on a node.
     pub(crate) fn set_state(&mut self, node: &NodeId, state: CopyState) {
         match self.replicas.iter_mut().find(|replica| replica.node == *node) {
-            Some(replica) => replica.state = state,
-            None => self.replicas.push(ChunkCopy {
-                node: node.clone(),
-                state,
-            }),
+            Some(replica) => replica.set_state(state),
+            None => self.replicas.push(ChunkCopy::whole(node.clone(), state)),
         }
+    }
+
+    /// Changes or adds the copy on a node, with its form.
+    pub(crate) fn set_copy(&mut self, node: &NodeId, state: CopyState, form: Form) {
+        let copy = ChunkCopy {
+            node: node.clone(),
+            state,
+            form,
+        };
+        match self.replicas.iter_mut().find(|replica| replica.node == *node) {
+            Some(replica) => *replica = copy,
+            None => self.replicas.push(copy),
+        }
+    }
+
+    /// Returns the form of the copy on a node; a whole one if there is none.
+    pub fn form_on(&self, node: &NodeId) -> Form {
+        self.copy_on(node).map_or(Form::Whole, |copy| copy.form)
+    }
+
+    /// Returns true if any copy is a shard, or has one beside it.
+    pub fn has_shards(&self) -> bool {
+        self.replicas.iter().any(|copy| copy.form != Form::Whole)
+    }
+
+    /// Returns the name of the shard on each of these nodes, which is empty for a whole copy. The list is empty if all are whole.
+    pub fn shard_names<'n>(&self, nodes: impl IntoIterator<Item = &'n NodeId>) -> Vec<String> {
+        if self.replicas.iter().all(|copy| copy.form.shard().is_none()) {
+            return Vec::new();
+        }
+        let name = |node| {
+            self.form_on(node)
+                .shard()
+                .map(|shard| shard.to_string())
+                .unwrap_or_default()
+        };
+        nodes.into_iter().map(name).collect()
+    }
+
+    /// Returns the first shard that no copy names. If all are named, it returns one whose copies do not count.
+    pub(crate) fn free_shard(&self, data: u8, counts: impl Fn(&ChunkCopy) -> bool) -> Option<Shard> {
+        let all = || (0..data.saturating_add(PARITY_SHARDS)).map(|index| Shard { data, index });
+        let copies_of = |shard| {
+            self.replicas
+                .iter()
+                .filter(move |copy| copy.form.named_shard() == Some(shard))
+        };
+        let unnamed = all().find(|shard| copies_of(*shard).next().is_none());
+        unnamed
+            .or_else(|| all().find(|shard| !copies_of(*shard).any(&counts)))
+            .filter(|shard| shard.is_valid())
     }
 
     /// Returns the nodes whose copies are in a state.
@@ -182,11 +290,21 @@ impl ChunkRow {
             .count()
     }
 
-    /// Returns the nodes that may provide the chunk: those with a stored copy first, then those with an expected one.
+    /// Returns the nodes that may provide the chunk: those with a stored copy first, whole ones before shards, and then those with an expected one.
     /// With a strength of at most one, the missing ones follow: a node serves a read-only disk, but does not list it.
     pub fn nodes_stored_first(&self) -> impl Iterator<Item = &NodeId> {
         let expected = self.replicas.iter().filter(|replica| replica.state.is_expected());
-        self.nodes_in(CopyState::Stored)
+        let stored = |is_shard: bool| {
+            let copies = self
+                .replicas
+                .iter()
+                .filter(|copy| copy.state == CopyState::Stored);
+            copies
+                .filter(move |copy| copy.form.shard().is_some() == is_shard)
+                .map(|copy| &copy.node)
+        };
+        stored(false)
+            .chain(stored(true))
             .chain(expected.map(|replica| &replica.node))
             .chain(
                 self.nodes_in(CopyState::Missing)
@@ -198,4 +316,12 @@ impl ChunkRow {
     pub fn same_content(&self, hash: &ContentHash, size: ByteSize) -> bool {
         self.hash == *hash && self.size == size
     }
+}
+
+/// Changes the number of files with a value in an ascending list.
+fn count_files<V: Ord>(list: &mut Vec<(V, u32)>, value: V, files: i64) {
+    let mut counts: BTreeMap<V, u32> = list.drain(..).collect();
+    let count = counts.entry(value).or_default();
+    *count = u32::try_from(i64::from(*count) + files).unwrap_or_default();
+    list.extend(counts.into_iter().filter(|(_, files)| *files > 0));
 }

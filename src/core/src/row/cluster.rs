@@ -306,6 +306,7 @@ mod tests {
             is_lost: false,
             needs: Vec::new(),
             other_sizes: Vec::new(),
+            codings: Vec::new(),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::capability::{DISK_FAULT, INCARNATION};
+use super::capability::{DISK_FAULT, INCARNATION, SHARDS};
 use super::{
     AfterDrain, ChunkRow, Contact, CopyState, DiskEvidence, DiskFault, DiskState, Drain, NodeKind, Traffic,
 };
@@ -201,6 +201,11 @@ impl NodeRow {
     /// Returns the part of the node protocol that the node implements.
     pub fn kind(&self) -> NodeKind {
         NodeKind::of(&self.capabilities)
+    }
+
+    /// Returns true if the node makes, stores, verifies and decodes shards.
+    pub fn handles_shards(&self) -> bool {
+        self.kind().verifies() && self.capabilities.contains_key(SHARDS)
     }
 
     /// Returns true if a finished drain does not prove that the node is empty.

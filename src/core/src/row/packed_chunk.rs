@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::CopyState;
+use super::{CopyState, Form};
 use crate::id::{NodeId, PackedId};
 use crate::units::{ByteSize, Timestamp};
 
@@ -18,11 +18,23 @@ pub struct PackedChunk<'a> {
     pub index: u32,
     pub sharers: u32,
     pub unreferenced_since: Option<Timestamp>,
-    pub replicas: &'a [(&'a PackedId, CopyState)],
+    pub replicas: &'a [PackedCopy<'a>],
     #[serde(rename = "is_lost@7")]
     pub is_lost: bool,
     #[serde(rename = "needs@10")]
     pub needs: &'a [(u32, u32)],
     #[serde(rename = "other_sizes@15")]
     pub other_sizes: &'a [(NodeId, ByteSize)],
+    #[serde(rename = "codings@16")]
+    pub codings: &'a [(u8, u32)],
+}
+
+/// The same for a [`ChunkCopy`](super::ChunkCopy).
+#[derive(Debug, Serialize)]
+#[expect(missing_docs, reason = "`ChunkCopy` describes the fields")]
+pub struct PackedCopy<'a> {
+    pub node: &'a PackedId,
+    pub state: CopyState,
+    #[serde(rename = "form@16")]
+    pub form: Form,
 }

@@ -32,6 +32,9 @@ pub struct PolicySettings {
     /// [`Self::expire_after`] comes from a lifecycle rule of S3.
     #[serde(default, rename = "is_lifecycle_rule@16")]
     pub is_lifecycle_rule: bool,
+    /// Number of shards that restore a large chunk; 1 for whole copies.
+    #[serde(default, rename = "data_shards@16")]
+    pub data_shards: Option<u8>,
 }
 
 /// The files that everybody may read.
@@ -123,6 +126,16 @@ pub struct AppliedPolicies {
     pub copies: Option<u32>,
     /// Policies whose usage includes the file.
     pub counted_in: Vec<RequestId>,
+    /// Number of data shards that the rows of its chunks record for it; `None` for whole copies.
+    #[serde(default, rename = "data_shards@16")]
+    pub data_shards: Option<u8>,
+}
+
+impl AppliedPolicies {
+    /// Returns true if both ask for the same copies of a chunk.
+    pub fn stores_like(&self, other: &Self) -> bool {
+        (self.copies, self.data_shards) == (other.copies, other.data_shards)
+    }
 }
 
 /// All policies, by prefix.
@@ -321,6 +334,10 @@ impl Policies {
         AppliedPolicies {
             copies: self.copies(file),
             counted_in: counting.map(|(_, row)| row.id).collect(),
+            data_shards: self
+                .of(file)
+                .find_map(|(_, row)| row.settings.data_shards)
+                .filter(|data| *data > 1),
         }
     }
 

@@ -1,12 +1,45 @@
 //! Strength: the number of nodes that must fail to make a chunk unreadable. Every rule about a chunk's safety uses this measure.
+//!
+//! It is the number of whole copies, plus one for a sufficient set of shards and one for each further shard of that set.
 
-use super::{ChunkCopy, ChunkRow, CopyState};
+use super::{ChunkCopy, ChunkRow, CopyState, Form, MAX_DATA_SHARDS, Shard};
 use crate::id::NodeId;
+
+/// Returns the strength of copies on different nodes. `None` is a whole copy.
+pub fn strength_of(copies: impl IntoIterator<Item = Option<Shard>>) -> usize {
+    // One bit for each index, so that a shard on two nodes counts once.
+    let (mut whole, mut sets) = (0, [0_u16; MAX_DATA_SHARDS as usize + 1]);
+    for copy in copies {
+        match copy {
+            None => whole += 1,
+            Some(shard) if shard.is_valid() => sets[usize::from(shard.data)] |= 1 << shard.index,
+            Some(_) => {}
+        }
+    }
+    let sets = sets.iter().enumerate().filter(|(_, indexes)| **indexes != 0);
+    let of_sets = sets.map(|(data, indexes)| (indexes.count_ones() as usize + 1).saturating_sub(data));
+    whole + of_sets.sum::<usize>()
+}
 
 impl ChunkRow {
     /// Returns the strength of the copies that match `filter`. It sees each copy once, in their order.
     pub fn strength(&self, mut filter: impl FnMut(&ChunkCopy) -> bool) -> usize {
-        self.replicas.iter().filter(|copy| filter(copy)).count()
+        strength_of(
+            self.replicas
+                .iter()
+                .filter(|copy| filter(copy))
+                .map(|copy| copy.form.shard()),
+        )
+    }
+
+    /// Like [`Self::strength`], once the shards that are growing have become whole copies.
+    pub fn planned_strength(&self, mut filter: impl FnMut(&ChunkCopy) -> bool) -> usize {
+        strength_of(
+            self.replicas
+                .iter()
+                .filter(|copy| filter(copy))
+                .map(ChunkCopy::planned_shard),
+        )
     }
 
     /// Returns the strength of the copies on these nodes.
@@ -17,5 +50,43 @@ impl ChunkRow {
     /// Returns the strength of the stored copies, whatever the state of their nodes.
     pub fn stored_strength(&self) -> usize {
         self.strength(|copy| copy.state == CopyState::Stored)
+    }
+}
+
+impl ChunkCopy {
+    /// Returns the shard that the copy will be when its task is done; `None` for a whole copy.
+    pub const fn planned_shard(&self) -> Option<Shard> {
+        match self.form {
+            Form::Growing(_) => None,
+            form => form.shard(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Shard, strength_of};
+
+    fn shards(data: u8, indexes: &[u8]) -> Vec<Option<Shard>> {
+        indexes.iter().map(|&index| Some(Shard { data, index })).collect()
+    }
+
+    #[test]
+    fn strength_is_the_number_of_failures_that_lose_the_chunk() {
+        assert_eq!(strength_of([None; 3]), 3);
+        assert_eq!(strength_of(shards(4, &[0, 1, 2, 3, 4, 5])), 3);
+        assert_eq!(strength_of(shards(4, &[0, 5, 9, 11])), 1);
+        assert_eq!(strength_of([vec![None; 3], shards(4, &[0, 1, 2])].concat()), 3);
+    }
+
+    #[test]
+    fn only_distinct_shards_of_one_layout_add_up() {
+        assert_eq!(strength_of(shards(4, &[0, 1, 2, 2, 2, 2])), 0);
+        assert_eq!(strength_of([shards(4, &[0, 1, 2]), shards(2, &[3])].concat()), 0);
+        assert_eq!(
+            strength_of([shards(4, &[0, 1, 2, 3]), shards(2, &[3, 4])].concat()),
+            2
+        );
+        assert_eq!(strength_of([shards(2, &[0, 200]), shards(200, &[0])].concat()), 0);
     }
 }

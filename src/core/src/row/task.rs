@@ -73,8 +73,18 @@ impl TaskRow {
         matches!(self.kind, TaskKind::Delete)
             && matches!(
                 self.reason,
-                TaskReason::Surplus | TaskReason::Draining | TaskReason::Unconfirmed
+                TaskReason::Surplus | TaskReason::Draining | TaskReason::Unconfirmed | TaskReason::Coding
             )
+    }
+
+    /// Returns true if the node must delete only its whole copy, and keep the shard beside it. All rules for deletions apply.
+    pub const fn is_cut(&self) -> bool {
+        matches!((self.kind, self.reason), (TaskKind::Delete, TaskReason::Coding))
+    }
+
+    /// Returns the name of the action that nodes and operators see.
+    pub const fn action(&self) -> &'static str {
+        if self.is_cut() { "cut" } else { self.kind.as_str() }
     }
 
     /// Returns true if the node could delete content of the chunk that the state does not know. After the state was restored,
@@ -128,6 +138,9 @@ pub enum TaskReason {
     /// Too few copies would be present while nodes sleep.
     #[serde(rename = "Extra@16")]
     Extra,
+    /// The chunk is converted to shards, or back.
+    #[serde(rename = "Coding@16")]
+    Coding,
 }
 
 impl TaskReason {
@@ -145,6 +158,7 @@ impl TaskReason {
             Self::Surplus => "more copies than wanted",
             Self::Rebalance => "a node with a copy is much fuller than others",
             Self::Extra => "too few copies are on nodes that never sleep",
+            Self::Coding => "the chunk is converted to or from shards",
             Self::Audit => "a sample of the copies is checked",
         }
     }

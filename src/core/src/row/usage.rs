@@ -48,9 +48,14 @@ impl Usage {
 
 /// Returns the nodes whose usage includes a chunk.
 pub fn users(chunk: &ChunkRow) -> impl Iterator<Item = &NodeId> {
+    uses(chunk).map(|(node, _)| node)
+}
+
+/// Like [`users`], with the size of each node's copy.
+pub fn uses(chunk: &ChunkRow) -> impl Iterator<Item = (&NodeId, ByteSize)> {
     let counted = chunk
         .replicas
         .iter()
         .filter(|replica| replica.state == CopyState::Stored && chunk.is_referenced());
-    counted.map(|replica| &replica.node)
+    counted.map(|replica| (&replica.node, replica.form.size(chunk.size)))
 }

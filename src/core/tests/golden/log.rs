@@ -10,8 +10,8 @@ use zephyrfs_core::command::{
     UnregisterNode, UpdateChunkLocations, UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
 };
 use zephyrfs_core::row::{
-    AfterDrain, Announcement, Attributes, Cause, DataSettings, DropRoom, FileKind, Fingerprint, KeptBackup,
-    Knowledge, Link, LinkOperation, Metadata, NodeStatus, TaskKind, TaskReason, TokenKind,
+    AfterDrain, Announcement, Attributes, Cause, DataSettings, DropRoom, FileKind, Fingerprint, Form,
+    KeptBackup, Knowledge, Link, LinkOperation, Metadata, NodeStatus, Shard, TaskKind, TaskReason, TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{
@@ -88,6 +88,7 @@ golden!(commands, "command", Command {
             reason: TaskReason::LastCopy,
             source: Some(node("node-2")),
             replaces: Some(node("node-3")),
+            data_shards: None,
         }],
         wanted: 3,
         time: Millis::new(40_000),
@@ -120,6 +121,8 @@ golden!(commands, "command", Command {
             chunk: chunk_id(),
             hash: "9f86d081".into(),
             size: ByteSize::new(1_048_576),
+            form: Form::Whole,
+            is_new_shard: false,
         }],
         missing: vec!["second".into()],
         quarantine: Millis::from_seconds(86_400),
@@ -186,6 +189,8 @@ golden!(commands, "command", Command {
             unreachable: vec![node("node-4")],
             causes: Vec::new(),
             addresses: Vec::new(),
+            refuted: Vec::new(),
+            shards: Vec::new(),
         }],
         wanted: 3,
         time: Millis::new(40_000),
@@ -219,6 +224,7 @@ golden!(commands, "command", Command {
         requires_encryption: None,
         public: None,
         is_lifecycle_rule: false,
+        data_shards: None,
     }),
     Command::ApplyPolicies(_) => Command::ApplyPolicies(ApplyPolicies {
         files: vec![file_id()],
@@ -544,6 +550,8 @@ fn commands_with_content_of_version_15() {
                 ]
                 .map(|cause| (node("n"), cause))
                 .into(),
+                refuted: Vec::new(),
+                shards: Vec::new(),
             }],
             wanted: 2,
             time: Millis::new(3),
@@ -607,6 +615,35 @@ fn commands_with_content_of_version_16() {
                 size: ByteSize::new(2),
                 is_given_up: true,
             },
+        }),
+        Command::AssignReplicas(AssignReplicas {
+            copies: vec![CopyPlan {
+                chunk: "c".into(),
+                target: node("n"),
+                reason: TaskReason::Coding,
+                source: None,
+                replaces: None,
+                data_shards: Some(4),
+            }],
+            wanted: 3,
+            time: Millis::new(1),
+        }),
+        Command::RecordVerifications(RecordVerifications {
+            node: node("n"),
+            results: vec![Verification {
+                chunk: chunk_id(),
+                task: task_name().id,
+                deadline: 1,
+                good: Vec::new(),
+                bad: vec![node("o")],
+                unreachable: Vec::new(),
+                causes: Vec::new(),
+                addresses: Vec::new(),
+                shards: vec![(node("o"), Shard { data: 4, index: 5 })],
+                refuted: vec![node("o")],
+            }],
+            wanted: 3,
+            time: Millis::new(1),
         }),
     ];
     crate::fixture::compare(

@@ -3,9 +3,9 @@
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::row::{
     AfterDrain, AppliedPolicies, Attributes, Cause, ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState,
-    DiskState, Fate, FileKind, FileRow, Fingerprint, HeartbeatRow, History, NodeStatus, ObservedState,
+    DiskState, Fate, FileKind, FileRow, Fingerprint, Form, HeartbeatRow, History, NodeStatus, ObservedState,
     PolicyRow, PolicySettings, Provenance, Reach, ReleaseRow, RepairControl, Reprieve, RequestRow, Row,
-    Sighting, TaskKind, TaskReason, TokenKind, TokenRow,
+    Shard, Sighting, TaskKind, TaskReason, TokenKind, TokenRow,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Response, Totals, Usage};
@@ -36,12 +36,13 @@ golden!(rows, "row", Row {
         sharers: 1,
         unreferenced_since: None,
         replicas: vec![
-            ChunkCopy { node: node("node-1"), state: CopyState::Stored },
-            ChunkCopy { node: node("node-2"), state: CopyState::Assigned },
+            ChunkCopy { node: node("node-1"), state: CopyState::Stored, form: Form::Whole },
+            ChunkCopy { node: node("node-2"), state: CopyState::Assigned, form: Form::Whole },
         ],
         is_lost: false,
         needs: Vec::new(),
         other_sizes: Vec::new(),
+        codings: Vec::new(),
     }),
     Row::Sharer(..) => Row::Sharer(chunk_id(), "other".into(), 300),
     Row::Release(..) => Row::Release(request(), ReleaseRow {
@@ -120,6 +121,7 @@ golden!(task_reasons, "task_reason", TaskReason {
     TaskReason::Rebalance => TaskReason::Rebalance,
     TaskReason::Audit => TaskReason::Audit,
     TaskReason::Extra => TaskReason::Extra,
+    TaskReason::Coding => TaskReason::Coding,
 });
 
 golden!(totals, "totals", Totals {
@@ -152,10 +154,11 @@ golden!(lost_chunks, "lost_chunk", ChunkRow {
         index: 3,
         sharers: 0,
         unreferenced_since: None,
-        replicas: vec![ChunkCopy { node: node("node-1"), state: CopyState::Missing }],
+        replicas: vec![ChunkCopy { node: node("node-1"), state: CopyState::Missing, form: Form::Whole }],
         is_lost: true,
         needs: Vec::new(),
         other_sizes: Vec::new(),
+        codings: Vec::new(),
     },
 });
 
@@ -234,6 +237,7 @@ fn rows_with_content_of_version_10() {
         policies: AppliedPolicies {
             copies: Some(4),
             counted_in: vec![request()],
+            data_shards: None,
         },
     };
     let chunk = ChunkRow {
@@ -248,6 +252,7 @@ fn rows_with_content_of_version_10() {
         is_lost: false,
         needs: vec![(1, 2), (4, 1)],
         other_sizes: Vec::new(),
+        codings: Vec::new(),
     };
     let rows = [
         ("File", Row::File(file_id().deleted(time(3), request()), file)),
@@ -302,6 +307,7 @@ golden!(public_policies, "policy_settings_16", PolicySettings {
         expire_after: Some(Millis::new(1)),
         public: Some(zephyrfs_core::row::Publicity::IncludingEncrypted),
         is_lifecycle_rule: true,
+        data_shards: Some(4),
         ..PolicySettings::default()
     },
 });
@@ -319,6 +325,32 @@ golden!(measured_chunks, "measured_chunk", ChunkRow {
         is_lost: false,
         needs: Vec::new(),
         other_sizes: vec![("n".into(), ByteSize::new(3))],
+        codings: Vec::new(),
+    },
+});
+
+golden!(coded_chunks, "coded_chunk", ChunkRow {
+    ChunkRow { .. } => {
+        let forms = [Form::Splitting, Form::Split, Form::Cutting, Form::Shard, Form::Growing, Form::Tidying, Form::Refuted];
+        let copy = |(form, index): (fn(Shard) -> Form, u8)| ChunkCopy {
+            node: node("n"),
+            state: CopyState::Stored,
+            form: form(Shard { data: 4, index }),
+        };
+        ChunkRow {
+            hash: "h".into(),
+            size: ByteSize::new(1),
+            created_at: time(2),
+            home: None,
+            index: 0,
+            sharers: 0,
+            unreferenced_since: None,
+            replicas: forms.into_iter().zip(0..).map(copy).collect(),
+            is_lost: false,
+            needs: Vec::new(),
+            other_sizes: Vec::new(),
+            codings: vec![(4, 1)],
+        }
     },
 });
 

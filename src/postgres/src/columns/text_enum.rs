@@ -62,6 +62,7 @@ impl TextEnum for TaskReason {
         (Self::Rebalance, "rebalance"),
         (Self::Audit, "audit"),
         (Self::Extra, "extra"),
+        (Self::Coding, "coding"),
     ];
 }
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
-use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form};
 use zephyrfs_core::units::ByteSize;
 
 use super::nodes::size;
@@ -53,6 +53,11 @@ struct LaterFields {
     needs: Vec<(u32, u32)>,
     #[serde(default, rename = "other_sizes@15")]
     other_sizes: Vec<(NodeId, ByteSize)>,
+    #[serde(default, rename = "codings@16")]
+    codings: Vec<(u8, u32)>,
+    /// The forms of the copies that are not plainly whole. A column for them would lock their table.
+    #[serde(default, rename = "forms@16")]
+    forms: Vec<(NodeId, Form)>,
 }
 
 /// A chunk with the positions of its copies.
@@ -65,15 +70,25 @@ pub(crate) struct StoredChunk {
 pub(crate) fn read(row: &PgRow) -> Result<StoredChunk, StoreError> {
     let nodes: Vec<String> = row.try_get::<Option<_>, _>("nodes")?.unwrap_or_default();
     let states: Vec<String> = row.try_get::<Option<_>, _>("states")?.unwrap_or_default();
+    let (
+        hash,
+        LaterFields {
+            needs,
+            other_sizes,
+            codings,
+            forms,
+        },
+    ) = split_hash(row.try_get("hash")?)?;
     let replicas = nodes.into_iter().zip(states).map(|(node, state)| {
+        let form = forms.iter().find(|(other, _)| other.as_str() == node);
         Ok(ChunkCopy {
+            form: form.map_or(Form::Whole, |(_, form)| *form),
             node: NodeId::new(node),
             state: CopyState::from_text(&state)?,
         })
     });
     let sharers: i64 = row.try_get("sharers")?;
     let is_lost = sharers < 0;
-    let (hash, LaterFields { needs, other_sizes }) = split_hash(row.try_get("hash")?)?;
     let chunk = ChunkRow {
         hash,
         size: size(row.try_get("size_bytes")?)?,
@@ -88,6 +103,7 @@ pub(crate) fn read(row: &PgRow) -> Result<StoredChunk, StoreError> {
         is_lost,
         needs,
         other_sizes,
+        codings,
     };
     Ok(StoredChunk {
         id: ChunkId::new(row.try_get::<&str, _>("chunk_id")?),
@@ -109,8 +125,14 @@ pub(crate) fn put(
     let each = || rows.iter().map(|(_, row)| *row);
     statement.bind(rows.iter().map(|(id, _)| id.as_str()).collect::<Vec<_>>())?;
     let hashes = each().map(|row| {
-        let (needs, other_sizes) = (row.needs.clone(), row.other_sizes.clone());
-        hash_with(&row.hash, &LaterFields { needs, other_sizes })
+        let with_shards = row.replicas.iter().filter(|copy| copy.form != Form::Whole);
+        let later = LaterFields {
+            needs: row.needs.clone(),
+            other_sizes: row.other_sizes.clone(),
+            codings: row.codings.clone(),
+            forms: with_shards.map(|copy| (copy.node.clone(), copy.form)).collect(),
+        };
+        hash_with(&row.hash, &later)
     });
     statement.bind(hashes.collect::<Result<Vec<_>, _>>()?)?;
     statement.bind(each().map(|row| row.size.to_wire()).collect::<Vec<_>>())?;
@@ -233,7 +255,7 @@ fn put_copies(statement: &mut Statement, copies: &[CopyRow<'_>], mode: WriteMode
 #[cfg(test)]
 mod tests {
     use zephyrfs_core::id::ChunkId;
-    use zephyrfs_core::row::{ChunkCopy, CopyState};
+    use zephyrfs_core::row::{ChunkCopy, CopyState, Form};
 
     use super::CopyChanges;
 
@@ -241,6 +263,7 @@ mod tests {
         let copy = |node: char| ChunkCopy {
             node: node.to_string().as_str().into(),
             state: CopyState::Stored,
+            form: Form::Whole,
         };
         nodes.chars().map(copy).collect()
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use sqlx::postgres::PgRow;
 use sqlx::{Row as _, query};
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{ChunkRow, Usage, users};
+use zephyrfs_core::row::{ChunkRow, Usage, uses};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Mutation, View};
 
@@ -45,10 +45,10 @@ impl UsageDelta {
 
     /// Adds the stored copies of a chunk, multiplied by `times`.
     pub(crate) fn add(&mut self, chunk: &ChunkRow, times: i64) {
-        for node in users(chunk) {
+        for (node, size) in uses(chunk) {
             let (copies, bytes) = self.0.entry(node.clone()).or_default();
             *copies += times;
-            *bytes += i128::from(times) * i128::from(chunk.size.get());
+            *bytes += i128::from(times) * i128::from(size.get());
         }
     }
 

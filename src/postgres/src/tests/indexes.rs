@@ -192,6 +192,7 @@ async fn statements_read_few_rows_of_large_tables() {
         public: None,
         is_lifecycle_rule: false,
         quota: Some(None),
+        data_shards: None,
     };
     engine
         .execute(proposal(Command::ChangePolicy(no_quota)), MAX_WAIT)

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
+use zephyrfs_core::row::Form;
 
 use zephyrfs_core::command::{
     ApplyPolicies, ChangePolicy, ChunkPlan, HeldChunk, RecordInventory, RegisterFile, RegisterNode,
@@ -267,6 +268,8 @@ pub(super) fn confirmation(node: &str, file: &str) -> Proposal {
             chunk: format!("{file}-0").into(),
             hash: format!("hash of {file}-0").into(),
             size: ByteSize::new(4 << 20),
+            form: Form::Whole,
+            is_new_shard: false,
         }],
         missing: Vec::new(),
         quarantine: Millis::new(0),

@@ -74,6 +74,7 @@ async fn two_leaders_have_the_effect_of_one() {
                     reason: TaskReason::UnderTarget,
                     source: None,
                     replaces: None,
+                    data_shards: None,
                 }],
                 wanted: 3,
                 time: Millis::from_seconds(30),

@@ -124,6 +124,7 @@ mod tests {
             is_lost: false,
             needs: Vec::new(),
             other_sizes: Vec::new(),
+            codings: Vec::new(),
         };
         let mut view = View::default();
         view.chunks.insert("c".into(), row("first"));

@@ -10,8 +10,8 @@ use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId};
 use crate::rejection::Rejection;
-use crate::row::CopyState;
 use crate::row::capability::REGISTRATION;
+use crate::row::{CopyState, Form};
 use crate::units::{ByteSize, Millis};
 use crate::view::View;
 
@@ -47,6 +47,8 @@ impl VouchedCopy {
                 chunk: self.chunk.clone(),
                 hash: self.chunk.as_str().into(),
                 size: self.size,
+                form: Form::Whole,
+                is_new_shard: false,
             }],
             missing: Vec::new(),
             removed: Vec::new(),

@@ -30,6 +30,7 @@ mod tests {
     use crate::context::Context;
     use crate::encoding::Version;
     use crate::id::ContentHash;
+    use crate::row::Form;
     use crate::testing::{DRAIN, NewFile, World, delete, delete_copies, locations, set_state};
     use crate::units::{AppliedIndex, ByteSize, Millis};
 
@@ -74,6 +75,8 @@ mod tests {
                         chunk: chunk.into(),
                         hash: ContentHash::from(hash),
                         size: ByteSize::new(100),
+                        form: Form::Whole,
+                        is_new_shard: false,
                     };
                     let command = RecordInventory {
                         node: node.into(),

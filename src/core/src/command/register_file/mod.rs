@@ -312,6 +312,7 @@ impl RegisterFile {
             is_lost: false,
             needs: Vec::new(),
             other_sizes: Vec::new(),
+            codings: Vec::new(),
         }
     }
 

@@ -217,10 +217,12 @@ fn merged<'a>(
                 CopyState::Fetching => CopyState::Assigned,
                 state => state,
             };
-            all.push(ChunkCopy {
-                node: replica.node.clone(),
-                state,
-            });
+            let mut copy = ChunkCopy {
+                form: replica.form.without_task(),
+                ..replica.clone()
+            };
+            copy.set_state(state);
+            all.push(copy);
         }
     }
     all

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ChunkPlan, RegisterFile, check_replaced, conflict, delete_drained_copies, replicas};
 use crate::command::PromoteFile;
-use crate::command::copies::{NewTask, is_confirmed_on, is_leaving};
+use crate::command::copies::{NewTask, is_confirmed_on, is_leaving, is_readable};
 use crate::command::draft::Draft;
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
@@ -153,13 +153,24 @@ impl BeginUpload {
     /// Returns the number of copies on readable nodes that need a replacement, and those that the client can use.
     fn targets(&self, row: &ChunkRow, view: &View, context: &Context) -> (usize, UploadTargets) {
         let (mut unusable, mut leaving, mut targets) = (0, 0, UploadTargets::default());
-        for ChunkCopy { node: id, state } in &row.replicas {
+        let mut shard_holders = Vec::new();
+        for ChunkCopy {
+            node: id,
+            state,
+            form,
+        } in &row.replicas
+        {
             let Some(node) = view.nodes.get(id).filter(|node| node.serves_reads()) else {
                 continue;
             };
             match state {
                 CopyState::Missing => {}
                 CopyState::Deleting => targets.is_waiting = true,
+                _ if form.shard().is_some() => {
+                    let is_usable =
+                        !self.avoid.contains(id) && !is_leaving(node, context) && is_confirmed_on(node, row);
+                    shard_holders.extend(is_usable.then(|| id.clone()));
+                }
                 _ if self.avoid.contains(id) || !node.kind().takes_uploads() => unusable += 1,
                 CopyState::Stored if is_leaving(node, context) => leaving += 1,
                 CopyState::Assigned | CopyState::Fetching if is_out_of_service(node, context) => {
@@ -176,8 +187,40 @@ impl BeginUpload {
         if row.strength_on(&targets.stored) < needed as usize {
             unusable += leaving;
         }
+        if row.has_shards() {
+            unusable += add_shard_holders(row, shard_holders, needed as usize, view, &mut targets);
+        }
         (unusable, targets)
     }
+}
+
+/// Lets the usable shards stand for copies if they suffice for the commit. Otherwise their nodes get the whole chunk, as far as
+/// the client has no other targets. Returns the strength that the client cannot rely on.
+///
+/// Clients count nodes, so shards that do not suffice must not be listed as stored.
+fn add_shard_holders(
+    row: &ChunkRow,
+    mut holders: Vec<NodeId>,
+    needed: usize,
+    view: &View,
+    targets: &mut UploadTargets,
+) -> usize {
+    let is_serving = |copy: &ChunkCopy| copy.state.counts() && is_readable(&copy.node, view);
+    let of_shards = row.strength(|copy| copy.form.shard().is_some() && is_serving(copy));
+    let stored = row.strength(|copy| {
+        copy.state == CopyState::Stored
+            && (holders.contains(&copy.node) || targets.stored.contains(&copy.node))
+    });
+    if stored >= needed {
+        holders.retain(|node| row.state_on(node) == Some(CopyState::Stored));
+        let reliable = row.strength_on(&holders);
+        targets.stored.append(&mut holders);
+        return of_shards.saturating_sub(reliable);
+    }
+    holders.retain(|id| view.nodes.get(id).is_some_and(|node| node.accepts_copies()));
+    holders.truncate(needed.saturating_sub(targets.stored.len() + targets.assigned.len()));
+    targets.assigned.append(&mut holders);
+    of_shards
 }
 
 /// Returns true if a running node is draining or in maintenance, so that it may be stopped at any time.

@@ -13,7 +13,7 @@ use crate::placement::domain::LEVELS;
 use crate::placement::{
     Candidate, CopyRequest, DomainPath, Exclusion, PlacementPolicy, Purpose, Topology, explain,
 };
-use crate::row::{ChunkCopy, ChunkRow, CopyState};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, Form};
 use crate::units::{ByteSize, Timestamp};
 
 fn candidates() -> impl Strategy<Value = Vec<Candidate>> {
@@ -244,11 +244,13 @@ fn explain_returns_the_reason_of_each_filter() {
             .map(|(node, state)| ChunkCopy {
                 node: node.into(),
                 state,
+                form: Form::Whole,
             })
             .into(),
         is_lost: false,
         needs: Vec::new(),
         other_sizes: Vec::new(),
+        codings: Vec::new(),
     };
     let too_full = Exclusion::TooFull {
         used_permille: 950,

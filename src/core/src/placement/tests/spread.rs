@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{SPREAD, candidate};
 use crate::id::NodeId;
 use crate::placement::{Candidate, CopyRequest, Exclusion, Purpose, Topology, explain};
-use crate::row::{ChunkCopy, ChunkRow, CopyState};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, Form};
 use crate::units::{ByteSize, Timestamp};
 
 fn ids<const N: usize>(nodes: [&str; N]) -> [NodeId; N] {
@@ -210,11 +210,13 @@ fn explain_names_the_shared_failure_domain() {
             .map(|&node| ChunkCopy {
                 node: node.into(),
                 state: CopyState::Stored,
+                form: Form::Whole,
             })
             .collect(),
         is_lost: false,
         needs: Vec::new(),
         other_sizes: Vec::new(),
+        codings: Vec::new(),
     };
     let explained = |nodes: &[&str]| -> BTreeMap<String, Result<(), Exclusion>> {
         let all = explain(&on(nodes), &candidates, &topology, SPREAD, Purpose::New);

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::{ChunkHealth, RepairPolicy, assess};
 use crate::id::NodeId;
 use crate::row::{
-    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, NodeRow, ObservedState, TaskReason,
+    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, Form, NodeRow, ObservedState,
+    TaskReason,
 };
 use crate::testing;
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -68,6 +69,7 @@ fn health_on(disk: DiskState, copies: &[(CopyState, DesiredState, ObservedState)
         replicas.push(ChunkCopy {
             node: id,
             state: *state,
+            form: Form::Whole,
         });
     }
     let chunk = ChunkRow {
@@ -82,6 +84,7 @@ fn health_on(disk: DiskState, copies: &[(CopyState, DesiredState, ObservedState)
         is_lost: false,
         needs: Vec::new(),
         other_sizes: Vec::new(),
+        codings: Vec::new(),
     };
     assess(&chunk, &nodes, NOW, &POLICY)
 }

@@ -1,18 +1,21 @@
 //! Chooses the target and source nodes of copies.
 
-use super::{ChunkToCopy, Planner, RepairRound};
+use super::{ChunkToCopy, Piece, Planner, RepairRound};
 use crate::command::CopyPlan;
 use crate::id::{ChunkId, NodeId};
 use crate::placement::{CopyRequest, Purpose};
-use crate::repair::{NodeLookup, Standing, TaskClass, Workload, strength_by};
-use crate::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, TaskKind, TaskReason, Terms};
-use crate::units::Timestamp;
+use crate::repair::{NodeLookup, Standing, TaskClass, Workload, can_take_shards, strength_by};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeRow, TaskKind, TaskReason, Terms};
+use crate::units::{ByteSize, Timestamp};
 
 impl<N: NodeLookup> Planner<'_, N> {
     /// Chooses targets for chunks that need copies for the same reason, on the same kind of nodes.
     pub(super) fn choose_targets(&mut self, to_copy: &[ChunkToCopy<'_>]) {
         let Some(&ChunkToCopy {
-            reason, over_http, ..
+            reason,
+            over_http,
+            piece,
+            ..
         }) = to_copy.first()
         else {
             return;
@@ -48,6 +51,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                     || nodes
                         .node(node)
                         .is_some_and(|node| node.kind().fetches_over_http()))
+                && (piece.data_shards().is_none() || nodes.node(node).is_some_and(can_take_shards))
                 && (reason != TaskReason::Rebalance || imbalance.can_take(node))
         };
         let plans = topology.plan_copies(
@@ -63,7 +67,20 @@ impl<N: NodeLookup> Planner<'_, N> {
             &is_eligible,
         );
         for (chunk, targets) in to_copy.iter().zip(plans) {
+            let is_conversion = reason == TaskReason::Coding && piece.data_shards().is_some();
+            let mut nodes = if is_conversion {
+                chunk.kept.clone()
+            } else {
+                Vec::new()
+            };
             for target in targets {
+                if is_conversion {
+                    nodes.push(target.clone());
+                    // A better node may only be busy, and a conversion can wait for it.
+                    if self.are_crowded(chunk, &nodes) {
+                        break;
+                    }
+                }
                 self.use_target(chunk, &target);
             }
         }
@@ -73,10 +90,10 @@ impl<N: NodeLookup> Planner<'_, N> {
     /// spread, any other must improve it.
     fn use_target(&mut self, chunk: &ChunkToCopy<'_>, target: &NodeId) {
         let Some(from) = &chunk.replaces else {
-            self.plan_copy(chunk.id, chunk.row, target, chunk.reason, None);
+            self.plan_copy((chunk.id, chunk.row), target, chunk.reason, chunk.piece, None);
             return;
         };
-        let topology = self.round.topology;
+        let (topology, size) = (self.round.topology, chunk.piece.size(chunk.row.size));
         let mut nodes = chunk.kept.clone();
         nodes.push(from.clone());
         let is_worth_it = match chunk.reason {
@@ -84,15 +101,23 @@ impl<N: NodeLookup> Planner<'_, N> {
                 // With an extra copy, the move would free no space.
                 let after = [&chunk.kept[..], std::slice::from_ref(target)].concat();
                 topology.copies_to_keep(&after, after.len()) == after.len()
-                    && self.imbalance.allows(from, target, chunk.row.size)
+                    && self.imbalance.allows(from, target, size)
                     && topology.preserves_spread(&nodes, from, target)
             }
             _ => topology.improves_spread(&nodes, from, target),
         };
-        if is_worth_it && self.plan_copy(chunk.id, chunk.row, target, chunk.reason, Some(from)) {
+        if is_worth_it
+            && self.plan_copy(
+                (chunk.id, chunk.row),
+                target,
+                chunk.reason,
+                chunk.piece,
+                Some(from),
+            )
+        {
             self.memory.expect_surplus(chunk.id, from);
             if chunk.reason == TaskReason::Rebalance {
-                self.imbalance.record_move(from, target, chunk.row.size);
+                self.imbalance.record_move(from, target, size);
             }
         }
     }
@@ -101,10 +126,10 @@ impl<N: NodeLookup> Planner<'_, N> {
     /// reached.
     pub(super) fn plan_copy(
         &mut self,
-        id: &ChunkId,
-        row: &ChunkRow,
+        (id, row): (&ChunkId, &ChunkRow),
         target: &NodeId,
         reason: TaskReason,
+        piece: Piece,
         replaces: Option<&NodeId>,
     ) -> bool {
         let now = self.round.now;
@@ -117,21 +142,31 @@ impl<N: NodeLookup> Planner<'_, N> {
                 .workload
                 .can_receive(target, &terms_of(target, self.round.nodes), reason)
             && self.memory.budget.allows_target(target, reason, now);
-        let Some(source) = self.source_of(row, target, reason).filter(|_| has_room) else {
+        // A node with a whole copy makes its shard by itself. All others fetch as much as the whole chunk.
+        let is_local = row
+            .copy_on(target)
+            .is_some_and(|copy| copy.state == CopyState::Stored && copy.form.shard().is_none());
+        let (source, traffic) = if is_local {
+            (Some(None), ByteSize::ZERO)
+        } else {
+            (self.source_of(row, target, reason), row.size)
+        };
+        let Some(source) = source.filter(|_| has_room) else {
             return false;
         };
-        self.memory.budget.spend(target, source.as_ref(), row.size, now);
+        self.memory.budget.spend(target, source.as_ref(), traffic, now);
         self.workload
             .count(target, domain, TaskKind::Replicate, reason, source.as_ref());
         self.workload.record_copy(target, id, reason);
-        self.workload.queue_transfer(target, source.as_ref(), row.size);
-        self.plan.promises.push((target.clone(), row.size));
+        self.workload.queue_transfer(target, source.as_ref(), traffic);
+        self.plan.promises.push((target.clone(), piece.size(row.size)));
         self.plan.copies.push(CopyPlan {
             chunk: id.clone(),
             target: target.clone(),
             reason,
             source,
             replaces: replaces.cloned(),
+            data_shards: piece.data_shards(),
         });
         true
     }
@@ -142,10 +177,13 @@ impl<N: NodeLookup> Planner<'_, N> {
         let now = self.round.now;
         let nodes = self.round.nodes;
         let others = || Standing::of_copies(row, nodes).filter(|(id, _)| *id != target);
-        let sources = || others().filter(|(id, copy)| copy.is_source && !nodes.is_late(id));
+        let is_whole = |id: &NodeId| row.form_on(id).shard().is_none();
+        let any_sources = || others().filter(|(id, copy)| copy.is_source && !nodes.is_late(id));
+        let has_whole = any_sources().any(|(id, _)| is_whole(id));
+        let sources = || any_sources().filter(|(id, _)| is_whole(id) || !has_whole);
         let can_provide = |with_last_resort: bool| {
             let strength = strength_by(row, nodes, |id, copy| {
-                id != target
+                (id != target || !is_whole(id) && copy.is_source)
                     && (copy.is_source && !nodes.is_late(id) || with_last_resort && copy.is_last_resort)
             });
             strength > 0
@@ -182,7 +220,7 @@ impl<N: NodeLookup> Planner<'_, N> {
     }
 }
 
-fn terms_of(id: &NodeId, nodes: &impl NodeLookup) -> Terms {
+pub(super) fn terms_of(id: &NodeId, nodes: &impl NodeLookup) -> Terms {
     nodes.node(id).map(|node| node.disk.terms).unwrap_or_default()
 }
 
@@ -201,11 +239,20 @@ fn copy_request(chunk: &ChunkToCopy<'_>, nodes: &impl NodeLookup) -> CopyRequest
     // Without a stored copy, a node that misses its own may be a source, or may have failed to fetch an abandoned upload.
     let can_fetch_again = |replica: &ChunkCopy| {
         let is_source = |node: &NodeRow| node.may_serve(chunk.row, replica.state);
-        replica.state == CopyState::Missing
+        let fits = match replica.form {
+            Form::Refuted(shard) => chunk.piece == Piece::Shard(shard.data),
+            _ => true,
+        };
+        fits && replica.state == CopyState::Missing
             && (has_stored || chunk.row.was_stored() && !nodes.node(&replica.node).is_some_and(is_source))
     };
+    let can_grow = |replica: &ChunkCopy| {
+        chunk.piece == Piece::Grown
+            && replica.state == CopyState::Stored
+            && matches!(replica.form, Form::Shard(_))
+    };
     CopyRequest {
-        size: chunk.row.size,
+        size: chunk.piece.size(chunk.row.size),
         kept: chunk.kept.clone(),
         // A node with a copy that does not count, or with one that is being deleted, cannot take another.
         excluded: chunk
@@ -213,7 +260,7 @@ fn copy_request(chunk: &ChunkToCopy<'_>, nodes: &impl NodeLookup) -> CopyRequest
             .replicas
             .iter()
             .filter(|replica| replica.state == CopyState::Deleting || !is_kept(&replica.node))
-            .filter(|replica| !can_fetch_again(replica))
+            .filter(|replica| !can_fetch_again(replica) && !can_grow(replica))
             .map(|replica| replica.node.clone())
             .chain(cut_off(chunk.row, nodes))
             .collect(),

@@ -8,7 +8,7 @@ use crate::placement::PlacementPolicy;
 use crate::repair::{Imbalance, NodeLookup as _, Outage, RepairMemory, RepairPolicy, TaskLimits, Workload};
 use crate::row::CopyState::Stored;
 use crate::row::{ChunkRow, DesiredState, TaskReason};
-use crate::test_nodes::{NOW, TestNode, chunk, four_stores, node_map, store};
+use crate::test_nodes::{CODING, NOW, TestNode, chunk, four_stores, node_map, store};
 use crate::units::{ByteSize, Millis, Timestamp};
 use crate::{NodeMap, View};
 
@@ -41,6 +41,7 @@ fn plan_many(count: usize, holders: &[&str], wanted: usize, nodes: &NodeMap) -> 
             outage_ended_at: Timestamp::EPOCH,
         },
         placement: PLACEMENT,
+        coding: CODING,
         trim_after: Millis::new(0),
         now: NOW,
         seed: 0,

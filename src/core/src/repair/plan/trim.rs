@@ -4,14 +4,14 @@ use super::Planner;
 use crate::command::{TrimPlan, VerificationPlan};
 use crate::id::{ChunkId, NodeId, digest};
 use crate::placement::steady_copies;
-use crate::repair::{ChunkHealth, NodeLookup, TaskClass, choose_verifier, holders_to_verify};
+use crate::repair::{ChunkHealth, Layout, NodeLookup, TaskClass, choose_verifier, holders_to_verify};
 use crate::row::{ChunkRow, TaskKind, TaskReason};
 use crate::units::ByteSize;
 
 impl<N: NodeLookup> Planner<'_, N> {
     /// Drops the surplus copies of a chunk that has enough healthy ones. Only proven copies on nodes that are not late count
     /// here.
-    pub(super) fn trim(&mut self, id: &ChunkId, row: &ChunkRow, health: &ChunkHealth) {
+    pub(super) fn trim(&mut self, id: &ChunkId, row: &ChunkRow, health: &ChunkHealth, target: Layout) {
         let wanted = row.wanted(self.round.policy.wanted);
         let is_late = |node: &&NodeId| self.round.nodes.is_late(node);
         let mut left: Vec<NodeId> = health
@@ -40,7 +40,12 @@ impl<N: NodeLookup> Planner<'_, N> {
             }
         }
         let topology = self.round.topology;
-        let to_keep = topology.copies_to_keep(&left, wanted);
+        let (to_keep, spare_of_coded) = if row.has_shards() {
+            let spare = self.spare_copy(id, row, &left, target);
+            (left.len() - usize::from(spare.is_some()), spare)
+        } else {
+            (topology.copies_to_keep(&left, wanted), None)
+        };
         let surplus = left.len().saturating_sub(to_keep);
         if surplus == 0 {
             if health.counted.len() > health.available.len() || health.proven.len() > to_keep {
@@ -51,7 +56,10 @@ impl<N: NodeLookup> Planner<'_, N> {
             return;
         }
         let known = self.memory.surplus_since(id, self.round.now);
-        let bytes = ByteSize::new(row.size.get().saturating_mul(surplus as u64));
+        let bytes = match &spare_of_coded {
+            Some(node) => row.form_on(node).size(row.size),
+            None => ByteSize::new(row.size.get().saturating_mul(surplus as u64)),
+        };
         let since = known.as_ref().map(|(since, _)| *since);
         self.finding.summary.set_pending(TaskClass::Trim, bytes, since);
         self.finding.has_work |= known.is_none();
@@ -61,6 +69,9 @@ impl<N: NodeLookup> Planner<'_, N> {
             return;
         }
 
+        if let Some(node) = spare_of_coded {
+            return self.drop_copy(id, row, &node, TaskReason::Surplus);
+        }
         for _ in 0..surplus {
             // A copy that can be verified is never given up for one that cannot.
             let unverifiable = left
@@ -123,19 +134,28 @@ impl<N: NodeLookup> Planner<'_, N> {
         !self.round.nodes.verifiers().is_empty() && holders_to_verify(row, self.round.nodes).next().is_some()
     }
 
-    fn verify_others(&mut self, chunk: &ChunkId, row: &ChunkRow, leaving: &NodeId, reason: TaskReason) {
+    pub(super) fn verify_others(
+        &mut self,
+        chunk: &ChunkId,
+        row: &ChunkRow,
+        leaving: &NodeId,
+        reason: TaskReason,
+    ) {
         if self.workload.is_verifying(chunk) {
             return;
         }
         self.finding.has_work = true;
         let has_room = |node: &NodeId| self.workload.has_room_for_deletion(node, reason);
+        let is_eligible = |node: &NodeId| {
+            has_room(node) && (reason != TaskReason::Coding || self.can_verify_conversion(row, node))
+        };
         let verifier = has_room(leaving).then(|| {
             choose_verifier(
                 row,
                 Some(leaving),
                 self.round.nodes,
                 self.round.seed ^ digest(chunk),
-                has_room,
+                is_eligible,
             )
         });
         let Some(verifier) = verifier.flatten() else {
@@ -143,6 +163,10 @@ impl<N: NodeLookup> Planner<'_, N> {
         };
         self.workload
             .count(verifier, None, TaskKind::Verify, reason, None);
+        if reason == TaskReason::Coding {
+            self.memory.budget.spend(verifier, None, row.size, self.round.now);
+            self.workload.queue_transfer(verifier, Some(leaving), row.size);
+        }
         self.plan.verifications.push(VerificationPlan {
             chunk: chunk.clone(),
             verifier: verifier.clone(),
@@ -255,6 +279,7 @@ mod tests {
             placement: PlacementPolicy {
                 geographic_spread: true,
             },
+            coding: crate::test_nodes::CODING,
             trim_after: delay,
             now,
             seed: 0,

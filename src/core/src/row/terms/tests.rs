@@ -203,6 +203,8 @@ fn failed_reads_count_unless_the_limits_of_the_node_explain_them() {
             unreachable: listed(cause != Cause::Content),
             causes: vec![("n1".into(), cause)],
             addresses: Vec::new(),
+            refuted: Vec::new(),
+            shards: Vec::new(),
         };
         let record = RecordVerifications {
             node: "n2".into(),

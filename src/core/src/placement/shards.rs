@@ -1,0 +1,101 @@
+//! How many failure domains a chunk with shards can lose.
+
+use std::cmp::Reverse;
+
+use super::domain::{LEVEL_NAMES, LEVELS};
+use super::tolerance::Spread;
+use super::topology::Topology;
+use crate::id::NodeId;
+use crate::row::{ChunkRow, Shard};
+
+impl Topology {
+    /// Returns for each level the number of domains that must fail to make a chunk unreadable, if it has only its copies on these nodes.
+    ///
+    /// Those with a whole copy must all fail. Of the others, the fullest ones fail first, until too few shards are left.
+    pub fn spread_of_copies(&self, row: &ChunkRow, nodes: &[NodeId]) -> Spread {
+        if !row.has_shards() {
+            return self.spread_of(nodes);
+        }
+        let (mut whole, mut shards) = (Vec::new(), Vec::<(Shard, u32)>::new());
+        for (id, leaf) in nodes.iter().filter_map(|id| Some((id, self.leaf_of(id)?))) {
+            match row.form_on(id).shard() {
+                None => whole.push(leaf),
+                Some(shard) if shards.iter().all(|(other, _)| *other != shard) => shards.push((shard, leaf)),
+                Some(_) => {}
+            }
+        }
+        whole.sort_unstable();
+        shards.sort_unstable_by_key(|(shard, leaf)| (shard.data, *leaf));
+        Spread(std::array::from_fn(|level| {
+            let is_apart = |leaf: &u32| {
+                !whole
+                    .iter()
+                    .any(|other| self.domain(*other, level).contains(leaf))
+            };
+            let of_set = |set: &[(Shard, u32)]| {
+                let leaves: Vec<_> = set.iter().map(|(_, leaf)| *leaf).filter(is_apart).collect();
+                domains_to_fail(
+                    self.by_domain(&leaves, level).map(<[u32]>::len).collect(),
+                    set[0].0.data,
+                )
+            };
+            let sets = shards.chunk_by(|one, other| one.0.data == other.0.data);
+            let domains = self.by_domain(&whole, level).count() + sets.map(of_set).max().unwrap_or_default();
+            u8::try_from(domains).unwrap_or(u8::MAX)
+        }))
+    }
+
+    /// Returns the spread of this many shards if they were dealt out evenly to the domains with nodes in service.
+    pub fn best_spread_of_shards(&self, shards: usize, data: u8) -> Spread {
+        Spread(self.widest.0.map(|domains| {
+            let domains = usize::from(domains);
+            let counts = (0..domains).map(|domain| shards.saturating_sub(domain).div_ceil(domains));
+            u8::try_from(domains_to_fail(counts.collect(), data)).unwrap_or(u8::MAX)
+        }))
+    }
+
+    /// Returns all nodes, each with true if it accepts chunks.
+    pub fn nodes_with_space(&self) -> impl Iterator<Item = (&NodeId, bool)> {
+        self.all_leaves()
+            .map(|leaf| (&self.leaf(leaf).id, self.leaf(leaf).weight > 0))
+    }
+
+    /// Returns the widest level at which `spread` tolerates a failure, but the usable nodes cannot hold this many shards with at most
+    /// `per_domain` in each domain.
+    pub fn crowded_level(
+        &self,
+        spread: Spread,
+        shards: usize,
+        per_domain: usize,
+        is_usable: impl Fn(&NodeId, bool) -> bool,
+    ) -> Option<&'static str> {
+        let is_crowded = |level: &usize| {
+            let (mut room, mut next) = (0, 0);
+            while room < shards && next < self.all_leaves().end {
+                let domain = self.domain(next, *level);
+                next = domain.end;
+                let usable = domain
+                    .map(|leaf| self.leaf(leaf))
+                    .filter(|leaf| is_usable(&leaf.id, leaf.weight > 0));
+                room += usable.take(per_domain).count();
+            }
+            room < shards
+        };
+        let mut tolerant = (0..LEVELS).filter(|level| spread.0[*level] > 1);
+        tolerant.find(is_crowded).map(|level| LEVEL_NAMES[level])
+    }
+}
+
+/// Returns the number of domains with these numbers of shards that must fail, the fullest first, to leave fewer than `data`.
+fn domains_to_fail(mut counts: Vec<usize>, data: u8) -> usize {
+    counts.sort_unstable_by_key(|count| Reverse(*count));
+    let (mut left, mut failed): (usize, usize) = (counts.iter().sum(), 0);
+    for count in counts {
+        if left < usize::from(data) {
+            break;
+        }
+        left -= count;
+        failed += 1;
+    }
+    failed
+}

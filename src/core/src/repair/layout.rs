@@ -1,0 +1,274 @@
+//! Decides whether a chunk is kept as whole copies or as shards, and names what stands in the way of shards.
+
+use std::fmt;
+
+use super::{NodeLookup, RepairPolicy};
+use crate::id::{ChunkId, NodeId, Stage};
+use crate::placement::{PlacementPolicy, Spread, Topology, steady_copies};
+use crate::row::{ChunkRow, MAX_CODED_CHUNK, NodeRow, PARITY_SHARDS, Shard};
+use crate::units::{ByteSize, Millis, Timestamp};
+
+/// The copies of a healthy chunk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Layout {
+    /// Number of nodes that must fail to make the chunk unreadable.
+    pub strength: usize,
+    /// Number of data shards; 1 for whole copies.
+    pub data: u8,
+}
+
+impl Layout {
+    /// Returns the layout with this strength and number of data shards.
+    pub const fn new(strength: usize, data: u8) -> Self {
+        Self { strength, data }
+    }
+
+    /// Returns true unless the copies are whole.
+    pub const fn is_coded(self) -> bool {
+        self.data > 1
+    }
+
+    /// Returns the number of copies, and so of nodes.
+    pub const fn nodes(self) -> usize {
+        (self.strength + self.data as usize).saturating_sub(1)
+    }
+
+    /// Returns the size of one copy of a chunk.
+    pub fn copy_size(self, chunk: ByteSize) -> ByteSize {
+        if self.is_coded() {
+            Shard::size(self.data, chunk)
+        } else {
+            chunk
+        }
+    }
+
+    /// Returns the size of all copies of a chunk.
+    pub fn space(self, chunk: ByteSize) -> ByteSize {
+        ByteSize::new(self.copy_size(chunk).get().saturating_mul(self.nodes() as u64))
+    }
+
+    /// Returns about how many bytes the nodes exchange to give a healthy chunk the layout `to`, including the verifications.
+    pub fn traffic_to(self, to: Self, chunk: ByteSize) -> ByteSize {
+        let chunks = |count: usize| ByteSize::new(chunk.get().saturating_mul(count as u64));
+        let further = chunks(to.strength.saturating_sub(self.strength));
+        if self.data == to.data {
+            return further;
+        }
+        // Each whole copy is assembled once, and read once.
+        let back = if self.is_coded() {
+            chunks(2 * to.strength)
+        } else {
+            further
+        };
+        let forth = if to.is_coded() {
+            chunks(usize::from(to.data) - 1).plus(to.space(chunk))
+        } else {
+            ByteSize::ZERO
+        };
+        back.plus(forth)
+    }
+}
+
+impl fmt::Display for Layout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}+{}", self.data, self.strength.saturating_sub(1))
+    }
+}
+
+/// Reason why a chunk has whole copies although a policy asks for shards.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum CodingObstacle {
+    /// Not all of its files have such a policy.
+    #[error("another file or an earlier version with this chunk needs whole copies")]
+    Shared,
+    /// Its size is outside of the limits.
+    #[error("only chunks of {min} to {MAX_CODED_CHUNK} are coded")]
+    Size {
+        /// Size of the smallest chunk that is coded.
+        min: ByteSize,
+    },
+    /// Nodes could not check it.
+    #[error("its id is not the hash of its content, or nodes disagree about its size")]
+    Unverifiable,
+    /// There is no redundancy.
+    #[error("shards save no space with one copy")]
+    OneCopy,
+    /// The layout is too wide.
+    #[error("{layout} needs {} shards, but at most {limit} are allowed; lower the copies or the data shards", layout.nodes())]
+    TooManyShards {
+        /// What the policies ask for.
+        layout: Layout,
+        /// The lower one of `max_nodes_per_chunk` and the limit of the format.
+        limit: usize,
+    },
+    /// It belongs to an upload.
+    #[error("its upload is not committed yet")]
+    Uncommitted,
+    /// It may soon be deleted again.
+    #[error("new chunks are coded after `coordinator.gc_grace`; that is in {} s", left.get().div_ceil(1_000))]
+    Young {
+        /// Time until then.
+        left: Millis,
+    },
+    /// A node with a whole copy is too old.
+    #[error("node {0} has a copy and cannot hold shards; upgrade or drain it")]
+    OldHolder(NodeId),
+    /// Shards on nodes that sleep would often be unreadable.
+    #[error("node {0} has a copy and may sleep; shards need nodes that are always on")]
+    SleepingHolder(NodeId),
+    /// A node with a whole copy takes no tasks.
+    #[error("node {0} has a copy, and is in maintenance, short of traffic or in doubt")]
+    BusyHolder(NodeId),
+    /// Each shard needs its own node.
+    #[error("{layout} needs {} nodes that are in service, have space, never sleep and can hold shards, but there are {found}", layout.nodes())]
+    TooFewNodes {
+        /// What the policies ask for.
+        layout: Layout,
+        /// Number of such nodes.
+        found: usize,
+    },
+    /// The shards would be less safe than the copies.
+    #[error("the copies survive the loss of a {level}, and {layout} would not; that needs nodes in more of them, with at most {} shards in each", layout.strength - 1)]
+    Spread {
+        /// What the policies ask for.
+        layout: Layout,
+        /// The level of failure domains.
+        level: &'static str,
+    },
+}
+
+/// The settings that decide which chunks are coded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CodingRules {
+    /// Size of the smallest such chunk. Smaller ones save little, and would need many requests.
+    pub min_size: ByteSize,
+    /// Their minimum age.
+    pub min_age: Millis,
+    /// Maximum number of copies of a chunk.
+    pub max_nodes: usize,
+}
+
+/// Returns true if a node may get new shards, provided that it has space.
+pub fn can_take_shards(node: &NodeRow) -> bool {
+    node.handles_shards() && node.accepts_copies() && !node.disk.terms.may_sleep()
+}
+
+impl CodingRules {
+    /// Returns the layout that the files of a chunk ask for. `factor` is the replication factor.
+    ///
+    /// # Errors
+    /// The reason why the chunk is to have whole copies nevertheless, whatever the nodes do.
+    pub fn layout_of(&self, id: &ChunkId, row: &ChunkRow, factor: usize) -> Result<Layout, CodingObstacle> {
+        let layout = Layout::new(row.wanted(factor), row.data_shards());
+        if !layout.is_coded() {
+            return if row.codings.is_empty() {
+                Ok(layout)
+            } else {
+                Err(CodingObstacle::Shared)
+            };
+        }
+        self.check_width(layout)?;
+        if !(self.min_size..=MAX_CODED_CHUNK).contains(&row.size) {
+            Err(CodingObstacle::Size { min: self.min_size })
+        } else if id.as_str() != row.hash.as_str() || !row.other_sizes.is_empty() && !row.has_shards() {
+            Err(CodingObstacle::Unverifiable)
+        } else {
+            Ok(layout)
+        }
+    }
+
+    /// Checks that any chunk can have a coded layout.
+    ///
+    /// # Errors
+    /// If it has no redundancy, or too many shards.
+    pub fn check_width(&self, layout: Layout) -> Result<(), CodingObstacle> {
+        // A move needs one more index.
+        let limit = self.max_nodes.min(usize::from(layout.data + PARITY_SHARDS) - 1);
+        if layout.strength < 2 {
+            Err(CodingObstacle::OneCopy)
+        } else if layout.nodes() > limit {
+            Err(CodingObstacle::TooManyShards { layout, limit })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the layout that repair works towards. Shards grow into whole copies if too many of their nodes have begun to sleep.
+    pub fn target(&self, id: &ChunkId, row: &ChunkRow, topology: &Topology, policy: &RepairPolicy) -> Layout {
+        let whole = Layout::new(row.wanted(policy.wanted), 1);
+        let steady = row.strength(|copy| copy.state.counts() && !topology.may_sleep(&copy.node));
+        let has_sleeper = row.replicas.iter().any(|copy| topology.may_sleep(&copy.node));
+        if has_sleeper && steady < steady_copies(whole.strength) {
+            return whole;
+        }
+        self.layout_of(id, row, policy.wanted).unwrap_or(whole)
+    }
+
+    /// Checks that the conversion of a healthy chunk to a coded layout can go on now. `holders` are the nodes of its available copies.
+    ///
+    /// # Errors
+    /// What it waits for.
+    pub fn check_conversion(
+        &self,
+        (row, holders): (&ChunkRow, &[NodeId]),
+        layout: Layout,
+        (nodes, topology): (&impl NodeLookup, &Topology),
+        placement: PlacementPolicy,
+        now: Timestamp,
+    ) -> Result<(), CodingObstacle> {
+        if row.stage() == Some(Stage::Upload) {
+            return Err(CodingObstacle::Uncommitted);
+        }
+        let left = row.created_at.plus(self.min_age).since(now);
+        if left.get() > 0 {
+            return Err(CodingObstacle::Young { left });
+        }
+        for id in holders {
+            match nodes.node(id) {
+                Some(node) if !node.handles_shards() => return Err(CodingObstacle::OldHolder(id.clone())),
+                Some(node) if node.disk.terms.may_sleep() => {
+                    return Err(CodingObstacle::SleepingHolder(id.clone()));
+                }
+                Some(node) if node.accepts_copies() && node.justifies_deletion(row.created_at) => {}
+                Some(_) | None => return Err(CodingObstacle::BusyHolder(id.clone())),
+            }
+        }
+        // The further nodes are free to choose only until the chunk has all of them.
+        let is_complete = holders.len() >= layout.nodes();
+        let is_usable = |id: &NodeId, has_space: bool| {
+            holders.contains(id) || !is_complete && has_space && nodes.node(id).is_some_and(can_take_shards)
+        };
+        let tolerated = placement
+            .geographic_spread
+            .then(|| topology.spread_of_copies(row, holders));
+        layout.check_nodes(topology, tolerated, is_usable)
+    }
+}
+
+impl Layout {
+    /// Checks that some of the usable nodes can hold the shards, without losing the last tolerated failure of a level in `spread`.
+    /// `is_usable` learns whether the node has space.
+    ///
+    /// # Errors
+    /// [`CodingObstacle::TooFewNodes`] or [`CodingObstacle::Spread`].
+    pub fn check_nodes(
+        self,
+        topology: &Topology,
+        spread: Option<Spread>,
+        is_usable: impl Fn(&NodeId, bool) -> bool,
+    ) -> Result<(), CodingObstacle> {
+        let usable = topology
+            .nodes_with_space()
+            .filter(|(id, has_space)| is_usable(id, *has_space));
+        let found = usable.take(self.nodes()).count();
+        if found < self.nodes() {
+            return Err(CodingObstacle::TooFewNodes { layout: self, found });
+        }
+        let crowded = spread.and_then(|spread| {
+            topology.crowded_level(spread, self.nodes(), self.strength.saturating_sub(1), is_usable)
+        });
+        crowded.map_or(Ok(()), |level| {
+            Err(CodingObstacle::Spread { layout: self, level })
+        })
+    }
+}
