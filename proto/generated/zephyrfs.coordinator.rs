@@ -255,6 +255,11 @@ pub struct FoundChunk {
     #[serde(default)]
     #[schema(required)]
     pub node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The shard that each of these nodes has, in their order, such as `4-0`. Empty for a whole copy. The list is left out if all are whole.
+    /// A node with a shard also sends the whole chunk, but has to fetch other shards for that.
+    #[prost(string, repeated, tag = "3")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shards: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetNetworkStatusRequest {}
@@ -458,6 +463,11 @@ pub struct ChunkRecord {
     #[serde(default)]
     #[schema(required)]
     pub replication_count: i32,
+    /// The shard that each named node has, in their order, such as `4-0`. Empty for a whole copy. The list is left out if all are whole.
+    /// A node with a shard also sends the whole chunk, but has to fetch other shards for that.
+    #[prost(string, repeated, tag = "7")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shards: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Network statistics. Capacity, used storage and average uptime include only active nodes.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -776,6 +786,11 @@ pub struct ChunkDetails {
     #[serde(default)]
     #[schema(required)]
     pub created_at: i64,
+    /// The shard that each node in `stored_at_nodes` has, such as `4-0`. Empty for a whole copy. The list is left out if all are whole.
+    /// A node with a shard also sends the whole chunk, but has to fetch other shards for that.
+    #[prost(string, repeated, tag = "8")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shards: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExplainChunkRequest {
@@ -1230,6 +1245,13 @@ pub struct HeldChunk {
     pub hash: ::prost::alloc::string::String,
     #[prost(int64, tag = "3")]
     pub size: i64,
+    /// The shard that the node has, such as `4-0`. If it has no whole copy beside it, `hash` is empty, so that older coordinators do not
+    /// take the shard for one. `size` is that of the whole chunk.
+    #[prost(string, tag = "4")]
+    pub shard: ::prost::alloc::string::String,
+    /// The node has just made this shard from verified content.
+    #[prost(bool, tag = "5")]
+    pub is_new_shard: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportInventoryResponse {
@@ -1758,6 +1780,15 @@ pub struct Verification {
     /// Optional `host:port` at which the `good` copies were read, in the same order. Empty where that is unknown.
     #[prost(string, repeated, tag = "8")]
     pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The nodes that were asked for a shard instead of the whole chunk.
+    #[prost(string, repeated, tag = "9")]
+    pub shard_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those shards, in the same order.
+    #[prost(string, repeated, tag = "10")]
+    pub shards: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of `bad` whose shard differs from a new encoding of the verified chunk.
+    #[prost(string, repeated, tag = "11")]
+    pub refuted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportChunksResponse {
@@ -1908,6 +1939,7 @@ pub struct CheckAddressResponse {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IssueTicketsRequest {
     /// `read`, `write` or `delete`. A storage node asks for `forward` to pass an upload on to the chunk's other nodes.
+    /// It asks for `assemble`, with one chunk and its own id, to read the shards of a chunk for a client that wants it whole.
     #[prost(string, tag = "1")]
     #[serde(default)]
     pub operation: ::prost::alloc::string::String,
@@ -1923,6 +1955,11 @@ pub struct IssueTicketsRequest {
     #[prost(message, repeated, tag = "4")]
     #[serde(default)]
     pub chunks: ::prost::alloc::vec::Vec<ChunkOnNode>,
+    /// For `assemble`: the ticket that the client has shown to the node.
+    #[prost(string, tag = "5")]
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[serde(default)]
+    pub client_ticket: ::prost::alloc::string::String,
 }
 /// A chunk on a storage node.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -1973,6 +2010,29 @@ pub struct IssueTicketsResponse {
     #[serde(default)]
     #[schema(required)]
     pub joined_nodes: ::prost::alloc::vec::Vec<JoinedNode>,
+    /// For `assemble`: the nodes with shards, in the order of the tickets.
+    #[prost(message, repeated, tag = "6")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shard_holders: ::prost::alloc::vec::Vec<ShardHolder>,
+}
+/// A node with a shard of a chunk.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShardHolder {
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub node_id: ::prost::alloc::string::String,
+    /// The number of data shards and the index, such as `4-0`.
+    #[prost(string, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub shard: ::prost::alloc::string::String,
+    /// First address of the node.
+    #[prost(string, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub address: ::prost::alloc::string::String,
 }
 /// Where the caller can reach a node that has joined with an invitation. Send nothing before TLS has proved its name.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3069,6 +3129,11 @@ pub struct SetPolicyRequest {
     #[prost(bool, tag = "9")]
     #[serde(default)]
     pub is_lifecycle_rule: bool,
+    /// Large chunks become shards, any this many of which restore them: 2 to 6, or 1 for whole copies. 0 clears the setting.
+    #[prost(uint32, optional, tag = "10")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
+    pub data_shards: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovePolicyRequest {
@@ -3105,6 +3170,10 @@ pub struct ChangePolicyResponse {
     #[serde(default)]
     #[schema(required)]
     pub consequence: ::core::option::Option<PolicyEffect>,
+    /// In a dry run of a policy with data shards: what an operator should know about the conversion, such as an obstacle.
+    #[prost(string, repeated, tag = "6")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Predicted effect of a policy change.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3140,6 +3209,21 @@ pub struct PolicyEffect {
     #[serde(default)]
     #[schema(required)]
     pub ends_at: i64,
+    /// Bytes that a conversion to shards would free on the nodes. Negative if chunks would be converted back.
+    #[prost(int64, tag = "7")]
+    #[serde(default)]
+    #[schema(required)]
+    pub bytes_saved: i64,
+    /// Bytes that the nodes would exchange for the conversion, including its verification.
+    #[prost(int64, tag = "8")]
+    #[serde(default)]
+    #[schema(required)]
+    pub conversion_traffic: i64,
+    /// Nodes that each coded chunk needs; 0 if the policy asks for whole copies.
+    #[prost(uint32, tag = "9")]
+    #[serde(default)]
+    #[schema(required)]
+    pub nodes_needed: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoliciesRequest {}
@@ -3211,6 +3295,11 @@ pub struct FilePolicy {
     #[serde(default)]
     #[schema(required)]
     pub is_lifecycle_rule: bool,
+    /// Number of shards that restore a large chunk; 1 for whole copies. 0 if it is not set.
+    #[prost(uint32, tag = "12")]
+    #[serde(default)]
+    #[schema(required)]
+    pub data_shards: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LearnClusterRequest {}

@@ -6,6 +6,8 @@
 pub const CHUNKS_HTTP: &str = "chunks-http";
 /// The node executes tasks to verify copies.
 pub const VERIFIES: &str = "verifies";
+/// The node makes, stores, verifies and decodes shards.
+pub const SHARDS: &str = "shards";
 /// The node learns the replicas and the CAs, and keeps backups.
 pub const FOLLOWS: &str = "follows-cluster";
 /// Random id of the node's process.

@@ -38,6 +38,16 @@ impl PartDigest {
             .map(|(sum, number)| sum.wrapping_add(number.wrapping_mul(factor)));
     }
 
+    /// Adds a shard. If a node has a whole copy beside it, add that too.
+    pub fn add_shard(&mut self, chunk_id: &str, shard: &str) {
+        // It stands in for a size that no chunk has.
+        let name = shard
+            .bytes()
+            .take(7)
+            .fold(0, |number, byte| number << 8 | u64::from(byte));
+        self.add(chunk_id, chunk_id, 1 << 63 | name);
+    }
+
     /// Returns the bytes for `InventoryAnswer.digests`.
     pub fn to_bytes(self) -> Vec<u8> {
         self.0.map(|sum| sum.to_be_bytes().to_vec()).unwrap_or_default()

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct Task {
     /// Stays the same when the coordinator repeats the task.
     pub id: String,
-    /// [`REPLICATE`], [`DELETE`], [`VERIFY`], or a type of a newer coordinator.
+    /// [`REPLICATE`], [`DELETE`], [`VERIFY`], [`CUT`], or a type of a newer coordinator.
     #[serde(rename = "type")]
     pub kind: String,
     /// Chunk to copy or delete.
@@ -27,6 +27,9 @@ pub struct Task {
     /// No deletion depends on this verification, so samples of the copies are enough.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_audit: bool,
+    /// The shard to make instead of a whole copy, or to keep after a cut, such as `4-0`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub shard: String,
 }
 
 /// Type of a task that copies a chunk from another node.
@@ -37,6 +40,9 @@ pub const DELETE: &str = "delete";
 /// Type of a task that reads the chunk from all sources. Only nodes with the capability `verifies` get it.
 pub const VERIFY: &str = "verify";
 
+/// Type of a task that deletes the local whole copy, and keeps the shard beside it. Only nodes with the capability `shards` get it.
+pub const CUT: &str = "cut";
+
 /// A node from which a chunk can be copied.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -45,6 +51,9 @@ pub struct Source {
     pub node_id: String,
     /// Empty if the node reported none.
     pub address: String,
+    /// The shard to read from it; empty for the whole chunk.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub shard: String,
 }
 
 #[cfg(test)]

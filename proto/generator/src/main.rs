@@ -77,6 +77,15 @@ const KEY_FIELDS: [&str; 15] = [
     "GetActiveNodesResponse.nodes",
 ];
 
+/// Lists in JSON responses that are left out while they are empty.
+const RARE_LISTS: [&str; 5] = [
+    "ChangePolicyResponse.notes",
+    "ChunkDetails.shards",
+    "ChunkRecord.shards",
+    "FoundChunk.shards",
+    "IssueTicketsResponse.shard_holders",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     let mut public = protox::compile(["zephyrfs/coordinator.proto"], ["."])?;
     let out = PathBuf::from(
@@ -90,7 +99,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .emit_rerun_if_changed(false)
         .out_dir(out);
     // Older servers refuse unknown fields here.
-    for field in ["expire_after", "encryption"] {
+    for field in ["expire_after", "encryption", "data_shards"] {
         builder = builder.field_attribute(
             format!(".zephyrfs.coordinator.SetPolicyRequest.{field}"),
             r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
@@ -108,10 +117,15 @@ fn main() -> Result<(), Box<dyn Error>> {
             r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#,
         );
     }
-    builder = builder.field_attribute(
-        ".zephyrfs.coordinator.CreateInvitationRequest.away_for",
-        r#"#[serde(skip_serializing_if = "String::is_empty")]"#,
-    );
+    for field in [
+        "CreateInvitationRequest.away_for",
+        "IssueTicketsRequest.client_ticket",
+    ] {
+        builder = builder.field_attribute(
+            format!(".zephyrfs.coordinator.{field}"),
+            r#"#[serde(skip_serializing_if = "String::is_empty")]"#,
+        );
+    }
     let file = public
         .file
         .last_mut()
@@ -152,7 +166,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             builder = builder.message_attribute(&path, "#[serde(deny_unknown_fields)]");
         }
         for field in &message.field {
-            if marker.trim() == REQUEST_MARKER {
+            if RARE_LISTS.contains(&format!("{}.{}", message.name(), field.name()).as_str()) {
+                let attribute = r#"#[serde(default, skip_serializing_if = "Vec::is_empty")]"#;
+                builder = builder.field_attribute(format!("{path}.{}", field.name()), attribute);
+            } else if marker.trim() == REQUEST_MARKER {
                 builder = builder.field_attribute(format!("{path}.{}", field.name()), "#[serde(default)]");
             } else if !KEY_FIELDS.contains(&format!("{}.{}", message.name(), field.name()).as_str()) {
                 let path = format!("{path}.{}", field.name());

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use zephyrfs_client::Api;
-use zephyrfs_proto::coordinator::{ChangePolicyResponse, FilePolicy, ListPoliciesResponse, SetPolicyRequest};
+use zephyrfs_proto::coordinator::{
+    ChangePolicyResponse, FilePolicy, ListPoliciesResponse, PolicyEffect, SetPolicyRequest,
+};
 use zephyrfs_runtime::duration;
 
 use crate::arguments::{ClientArgs, WriteArgs};
@@ -40,6 +42,10 @@ pub(crate) enum PolicyAction {
         /// Number of copies of each chunk
         #[arg(long, value_name = "N", value_parser = copies, group = "settings")]
         copies: Option<u32>,
+        /// Keep large chunks as shards, any N of which restore them; they survive as many failures as the copies, in less space. 1 for whole copies
+        #[arg(long, value_name = "N", value_parser = copies, group = "settings")]
+        data_shards: Option<u32>,
+
         /// Time for which deleted and replaced files can be restored, such as 30d; 0s for none
         #[arg(long, value_name = "DURATION", value_parser = lifetime, group = "settings")]
         keep_deleted: Option<String>,
@@ -67,7 +73,7 @@ pub(crate) struct ChangeArgs {
     /// File id prefix, such as photos/; / for all files
     #[arg(value_parser = prefix)]
     prefix: String,
-    /// Change nothing, and show the bytes that would be copied or deleted, and the files that would expire
+    /// Change nothing, and show the bytes that would be copied, deleted or saved, and the files that would expire
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -127,6 +133,7 @@ impl PolicyAction {
                         write,
                     },
                 copies,
+                data_shards,
                 keep_deleted,
                 expire_after,
                 encryption,
@@ -148,6 +155,9 @@ impl PolicyAction {
                 if public.is_some() {
                     session.require_version(16, "--public").await?;
                 }
+                if data_shards.is_some() {
+                    session.require_version(16, "--data-shards").await?;
+                }
                 let encryption = encryption.map(|rule| rule.replace(DEFAULT, ""));
                 let body = SetPolicyRequest {
                     prefix,
@@ -157,6 +167,7 @@ impl PolicyAction {
                     encryption,
                     public: public.map(|value| value.replace(DEFAULT, "")),
                     is_lifecycle_rule: false,
+                    data_shards,
                     quota,
                     dry_run,
                 };
@@ -187,6 +198,7 @@ fn render_change(
         message,
         policy,
         effect,
+        notes,
         ..
     }: ChangePolicyResponse,
 ) -> String {
@@ -218,11 +230,43 @@ fn render_change(
                 format!("{bound}{}", effect.expiring_current_files),
             ),
         ]);
+        text += &render_conversion(&effect, &notes, bound);
         if effect.expiring_files + effect.expiring_current_files > 0 && effect.ends_at > 0 {
             text += &format!("They would expire by {}.\n", display::time(effect.ends_at));
         }
     }
     text + &display::outcome(message, String::new)
+}
+
+/// Describes what a change would do to chunks with shards. `bound` precedes the sizes.
+fn render_conversion(effect: &PolicyEffect, notes: &[String], bound: &str) -> String {
+    if effect.nodes_needed == 0 && effect.conversion_traffic == 0 && effect.bytes_saved == 0 {
+        return String::new();
+    }
+    let space = if effect.bytes_saved < 0 {
+        "Conversion would take up"
+    } else {
+        "Conversion would save"
+    };
+    let mut fields = vec![
+        (
+            space,
+            format!("{bound}{}", display::size(effect.bytes_saved.saturating_abs())),
+        ),
+        (
+            "Traffic between nodes",
+            format!("{bound}{}", display::size(effect.conversion_traffic)),
+        ),
+    ];
+    if effect.nodes_needed > 0 {
+        let needed = effect.nodes_needed;
+        fields.push((
+            "Nodes needed",
+            format!("{needed}, and one more to replace a lost one"),
+        ));
+    }
+    let notes = notes.iter().map(|note| display::escaped(note) + "\n");
+    format!("\n{}{}", table::fields(fields), notes.collect::<String>())
 }
 
 fn render_list(policies: Vec<FilePolicy>) -> String {
@@ -237,17 +281,18 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
         ("EXPIRE AFTER", Align::Right),
         ("ENCRYPTION", Align::Left),
         ("PUBLIC", Align::Left),
+        ("DATA SHARDS", Align::Right),
     ];
     let state = |policy: &FilePolicy| match policy.quota {
         _ if policy.is_pending => "being applied",
         1.. if policy.used_bytes > policy.quota => "over quota",
         _ => "applied",
     };
+    let count = |count: u32| match count {
+        1.. => count.to_string(),
+        0 => display::EMPTY.to_owned(),
+    };
     let row = |policy: FilePolicy| {
-        let copies = match policy.copies {
-            1.. => policy.copies.to_string(),
-            _ => display::EMPTY.to_owned(),
-        };
         let quota = match policy.quota {
             1.. => display::size(policy.quota),
             _ => display::EMPTY.to_owned(),
@@ -258,7 +303,7 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
             } else {
                 &policy.prefix
             }),
-            copies,
+            count(policy.copies),
             display::duration_text(&policy.keep_deleted),
             quota,
             display::size(policy.used_bytes),
@@ -268,6 +313,7 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
                 + if policy.is_lifecycle_rule { " (S3)" } else { "" },
             display::text(&policy.encryption),
             display::text(&policy.public),
+            count(policy.data_shards),
         ]
     };
     table::rows(&header, policies.into_iter().map(row))

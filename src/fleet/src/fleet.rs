@@ -213,6 +213,7 @@ mod tests {
         Source {
             node_id: node_id.to_owned(),
             address: address.to_owned(),
+            shard: String::new(),
         }
     }
 

@@ -9,6 +9,7 @@ fn rules_and_nodes_agree_on_the_names_of_capabilities() {
         (rules::CHUNKS_HTTP, wire::CHUNKS_HTTP),
         (rules::VERIFIES, wire::VERIFIES),
         (rules::FOLLOWS, wire::FOLLOWS),
+        (rules::SHARDS, wire::SHARDS),
         (rules::JOINED, zephyrfs_tls::joined::JOINED_CAPABILITY),
         (rules::INCARNATION, wire::INCARNATION),
         (rules::REGISTRATION, wire::REGISTRATION),

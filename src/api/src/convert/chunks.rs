@@ -33,8 +33,15 @@ impl Convert<Vec<ChunkLocation>> for wire::FindChunkLocationsResponse {
 }
 
 impl Convert<FoundChunks> for wire::FindChunksResponse {
-    fn convert(FoundChunks { holders, addresses }: FoundChunks) -> Self {
-        let result = |nodes: Option<Vec<_>>| wire::FoundChunk {
+    fn convert(
+        FoundChunks {
+            holders,
+            shards,
+            addresses,
+        }: FoundChunks,
+    ) -> Self {
+        let result = |(nodes, shards): (Option<Vec<_>>, _)| wire::FoundChunk {
+            shards,
             is_known: nodes.is_some(),
             node_ids: nodes.into_iter().flatten().map(String::from).collect(),
         };
@@ -43,7 +50,7 @@ impl Convert<FoundChunks> for wire::FindChunksResponse {
             address,
         });
         Self {
-            results: holders.into_iter().map(result).collect(),
+            results: holders.into_iter().zip(shards).map(result).collect(),
             nodes: nodes.collect(),
         }
     }
@@ -68,6 +75,7 @@ fields!(details: ChunkDetails => {
 } for wire::GetChunkResponse);
 
 fields!(details: ChunkDetails => {
+    shards: details.chunk.shard_names(details.chunk.nodes_stored_first()),
     stored_at_nodes: details.chunk.nodes_stored_first().collect::<Vec<_>>(),
     chunk_id: details.id,
     hash: details.chunk.hash,
@@ -102,7 +110,7 @@ fields!(candidate: ExplainedCandidate => {
 #[cfg(test)]
 mod tests {
     use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
-    use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, NodeStatus};
+    use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeStatus};
     use zephyrfs_core::units::{ByteSize, Timestamp};
     use zephyrfs_proto::coordinator as wire;
 
@@ -132,6 +140,7 @@ mod tests {
         let replica = |node: &str, state| ChunkCopy {
             node: NodeId::from(node),
             state,
+            form: Form::Whole,
         };
         let chunk = ChunkRow {
             hash: ContentHash::from("h"),
@@ -148,6 +157,7 @@ mod tests {
             is_lost: false,
             needs: Vec::new(),
             other_sizes: Vec::new(),
+            codings: Vec::new(),
         };
         let id = ChunkId::from("c");
         let response = wire::GetChunkResponse::convert(ChunkDetails { id, chunk });
@@ -159,6 +169,7 @@ mod tests {
             file_id: "f".to_owned(),
             stored_at_nodes: vec!["stored".to_owned(), "assigned".to_owned()],
             created_at: 4,
+            shards: Vec::new(),
         };
         assert_eq!(response.chunk, Some(expected));
     }

@@ -139,7 +139,7 @@ fields!(details: FileDetails => {
 } for wire::FileRecord);
 
 fields!(chunk: FileChunkDetails => {
-    hash, size, index,
+    hash, size, index, shards,
     chunk_id: chunk.id,
     replication_count: chunk.nodes.len(),
     stored_at_nodes: chunk.nodes,
@@ -268,6 +268,7 @@ mod tests {
                 size: ByteSize::new(30),
                 index: u32::MAX,
                 nodes: vec![NodeId::from("a"), NodeId::from("b")],
+                shards: Vec::new(),
             }],
             last_accessed: Timestamp::from_millis(3_999),
         });
@@ -284,6 +285,7 @@ mod tests {
                 index: i32::MAX,
                 stored_at_nodes: vec!["a".to_owned(), "b".to_owned()],
                 replication_count: 2,
+                shards: Vec::new(),
             }],
             owner_node_id: "o".to_owned(),
             created_at: 3,

@@ -1,21 +1,10 @@
 //! Converts the result of an inventory.
 
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_service::{ChunkDescription, InventoryResult};
+use zephyrfs_service::InventoryResult;
 
 use crate::convert::Convert;
 use crate::saturate::to_i64;
-
-impl Convert<wire::HeldChunk> for ChunkDescription {
-    fn convert(wire::HeldChunk { chunk_id, hash, size }: wire::HeldChunk) -> Self {
-        Self {
-            chunk_id,
-            hash,
-            size,
-            index: 0,
-        }
-    }
-}
 
 impl Convert<InventoryResult> for wire::ReportInventoryResponse {
     fn convert(taken: InventoryResult) -> Self {

@@ -18,14 +18,15 @@ impl Convert<ChangedPolicy> for wire::ChangePolicyResponse {
             consequence,
         }: ChangedPolicy,
     ) -> Self {
-        let message = match (&policy, effect) {
+        let message = match (&policy, &effect) {
             (_, Some(_)) => "nothing was changed",
             (Some(_), None) => "policy set",
             (None, None) => "policy removed",
         };
         Self {
             success: true,
-            message: message.to_owned() + &consequence.map(warning).unwrap_or_default(),
+            notes: effect.iter().flat_map(|effect| effect.notes.clone()).collect(),
+            message: message.to_owned() + &consequence.as_ref().map(warning).unwrap_or_default(),
             consequence: consequence.map(Convert::convert),
             policy: policy.map(Convert::convert),
             effect: effect.map(Convert::convert),
@@ -34,7 +35,7 @@ impl Convert<ChangedPolicy> for wire::ChangePolicyResponse {
 }
 
 /// Says what a change ends. It is part of the message, which older clients show too.
-fn warning(effect: PolicyEffect) -> String {
+fn warning(effect: &PolicyEffect) -> String {
     let bound = if effect.is_complete { "" } else { "at least " };
     let later = format!(
         "by {}, unless you change the policy back before then",
@@ -70,7 +71,8 @@ fn to_text(span: Millis) -> String {
 }
 
 fields!(effect: PolicyEffect => {
-    expiring_files, expiring_current_files, ends_at, is_complete,
+    expiring_files, expiring_current_files, ends_at, is_complete, conversion_traffic, nodes_needed,
+    bytes_saved: effect.saved,
     bytes_to_copy: effect.to_copy,
     bytes_to_delete: effect.to_delete,
 } for wire::PolicyEffect);
@@ -78,6 +80,7 @@ fields!(effect: PolicyEffect => {
 fields!(policy: PolicyDetails => {
     prefix, is_pending,
     copies: policy.settings.copies,
+    data_shards: policy.settings.data_shards.map(u32::from),
     keep_deleted: policy.settings.keep_deleted.map(to_text),
     expire_after: policy.settings.expire_after.map(to_text),
     encryption: policy.settings.requires_encryption.map(|is_required| if is_required { "required" } else { "optional" }),
@@ -95,6 +98,7 @@ pub(crate) const fn policy_removal(prefix: String, dry_run: bool) -> wire::SetPo
     wire::SetPolicyRequest {
         prefix,
         copies: Some(0),
+        data_shards: Some(0),
         keep_deleted: Some(String::new()),
         quota: Some(0),
         encryption: Some(String::new()),

@@ -40,6 +40,6 @@ impl Convert<Verdict> for wire::CheckTicketResponse {
     }
 }
 
-fields!(issued: Tickets => { server_names, node_ca, joined_nodes, tickets, expires_at } for wire::IssueTicketsResponse);
+fields!(issued: Tickets => { server_names, node_ca, joined_nodes, shard_holders, tickets, expires_at } for wire::IssueTicketsResponse);
 
 fields!(created: wire::CreateInvitationResponse => { id, token, addresses, grpc_port, line } for wire::CreateInvitationResponse);

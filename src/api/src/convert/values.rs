@@ -8,7 +8,7 @@ use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, TaskId};
 use zephyrfs_core::repair::TaskClass;
 use zephyrfs_core::row::{CopyState, NodeStatus};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
-use zephyrfs_proto::coordinator::{FileQuota, JoinedNode, ListedReplica};
+use zephyrfs_proto::coordinator::{FileQuota, JoinedNode, ListedReplica, ShardHolder};
 use zephyrfs_proto::rest::{NodeRoute, Object, WholeNumber};
 
 use super::{Convert, rfc3339};
@@ -28,6 +28,7 @@ values! {
     bool => bool: |value| value;
     ListedReplica => ListedReplica: |value| value;
     JoinedNode => JoinedNode: |value| value;
+    ShardHolder => ShardHolder: |value| value;
     NodeRoute => NodeRoute: |value| value;
     f64 => f64: |value| value;
     FileQuota => FileQuota: |quota| quota;

@@ -13,8 +13,8 @@ use zephyrfs_core::id::Stage;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorService;
 use zephyrfs_service::{
-    ChangeReport, ChunkDescription, FileRegistration, FileResults, NodeStateRequest, RepairChange, Service,
-    ServiceError, Watch, WatchQuery,
+    ChangeReport, FileRegistration, FileResults, NodeStateRequest, RepairChange, Service, ServiceError,
+    Watch, WatchQuery,
 };
 
 use super::context::{accept, accept_stream, with_news, with_state_time};
@@ -521,7 +521,6 @@ impl CoordinatorService for Handlers {
                 has_vouched,
             },
         ) = accept(request)?;
-        let chunks = chunks.into_iter().map(ChunkDescription::convert).collect();
         let recorded_removals = !removed.is_empty() && self.service.copies.records_removals();
         let report = ChangeReport {
             chunks,

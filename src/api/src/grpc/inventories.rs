@@ -10,13 +10,10 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 use zephyrfs_core::engine::At;
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_service::{
-    ChunkDescription, InvalidField, Inventory, InventoryResult, Scope, Service, ServiceError,
-};
+use zephyrfs_service::{InvalidField, Inventory, InventoryResult, Scope, Service, ServiceError};
 
 use super::middleware::{Deadline, MessageMemory, StreamMemory, decoding_error, wait_until};
 use super::status::{RpcResult, respond_or_reject};
-use crate::convert::Convert;
 
 /// Maximum wait for the next page. Only a few inventories are processed at a time, so a slow one blocks others.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -178,9 +175,7 @@ impl Begun {
             while let Some((page, memory)) = next {
                 let same = inventory.take_same(&page.same_parts)?;
                 pages.count(same + page.chunks.len() as u64)?;
-                inventory
-                    .take(page.chunks.into_iter().map(ChunkDescription::convert).collect())
-                    .await?;
+                inventory.take(page.chunks).await?;
                 drop(memory);
                 next = pages.next_of(inventory.node().as_str()).await?;
             }

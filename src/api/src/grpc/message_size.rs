@@ -133,6 +133,11 @@ impl Shorten for wire::RegisterFilesResponse {
 
 impl Shorten for wire::GetFileInfoResponse {
     fn shorten(&mut self, max: usize) {
+        // Without their names, clients get whole chunks from the nodes with shards.
+        if self.encoded_len() > max {
+            let chunks = self.file_info.iter_mut().flat_map(|file| &mut file.chunks);
+            chunks.for_each(|chunk| chunk.shards.clear());
+        }
         shorten_lists(self, max, |response| {
             let chunks = response.file_info.iter_mut().flat_map(|file| &mut file.chunks);
             chunks.map(|chunk| &mut chunk.stored_at_nodes).collect()
@@ -179,6 +184,7 @@ mod tests {
             index: chunk.index,
             stored_at_nodes: nodes(),
             replication_count: 10,
+            shards: Vec::new(),
         });
         let record = wire::FileRecord {
             chunks: chunks.collect(),

@@ -83,6 +83,8 @@ impl FileLoad {
                                 chunk_id: chunk.chunk_id.clone(),
                                 hash: chunk.hash.clone(),
                                 size: chunk.size,
+                                is_new_shard: false,
+                                shard: String::new(),
                             });
                         }
                     }

@@ -1,5 +1,6 @@
 //! Credentials, and what they permit.
 
+mod assembly;
 mod authors;
 mod expiring;
 mod forwarding;

@@ -20,6 +20,7 @@ use zephyrfs_tls::{
 };
 
 use super::Access;
+use super::assembly::ASSEMBLE;
 use super::authors::readable_chunks;
 use super::forwarding::FORWARD;
 use crate::base::validate::invalid;
@@ -49,6 +50,8 @@ pub struct Tickets {
     pub node_ca: String,
     /// Addresses of these nodes.
     pub joined_nodes: Vec<wire::JoinedNode>,
+    /// For an assembly, the nodes that the tickets are for.
+    pub shard_holders: Vec<wire::ShardHolder>,
 }
 
 impl Access {
@@ -67,8 +70,11 @@ impl Access {
         context: RequestContext,
     ) -> Result<At<Tickets>, ServiceError> {
         let is_forwarding = request.operation == FORWARD;
+        let is_assembly = request.operation == ASSEMBLE;
         let operation = if is_forwarding {
             ChunkOperation::Write
+        } else if is_assembly {
+            ChunkOperation::Read
         } else {
             chunk_operation(&request.operation)?
         };
@@ -91,8 +97,20 @@ impl Access {
         if by_file.is_empty() {
             by_file.insert(file, Vec::new());
         }
+        let mut shard_holders = Vec::new();
         let sizes = if is_forwarding {
             self.permit_forwarding(&places, &context).await?
+        } else if is_assembly {
+            shard_holders = Box::pin(self.permit_assembly(&places, request.client_ticket, &context)).await?;
+            let chunks = places.iter().map(|(chunk, _)| chunk.clone()).cycle();
+            places = chunks
+                .zip(
+                    shard_holders
+                        .iter()
+                        .map(|holder| NodeId::from(holder.node_id.as_str())),
+                )
+                .collect();
+            BTreeMap::new()
         } else {
             self.permit(operation, by_file, &context).await?
         };
@@ -177,6 +195,7 @@ impl Access {
                 expires_at,
                 server_names,
                 node_ca,
+                shard_holders,
                 joined_nodes: joined_nodes(&view, context.scope.address().map(Site::of)),
             },
         })

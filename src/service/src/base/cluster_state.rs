@@ -8,8 +8,9 @@ use zephyrfs_core::command::{ChangeToken, TokenChange, UpdateCluster};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::node_backups::Schedule;
-use zephyrfs_core::repair::RepairPolicy;
+use zephyrfs_core::repair::{CodingRules, RepairPolicy};
 use zephyrfs_core::row::{ClusterRow, DataSettings, TokenRow};
+use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_runtime::clock;
 
@@ -103,6 +104,16 @@ impl Base {
             .as_ref()
             .map(|row| row.outage_ended_at);
         self.settings().repair(ended_at.unwrap_or_default())
+    }
+
+    /// Returns the settings that decide which chunks are coded.
+    pub(crate) fn coding_rules(&self) -> CodingRules {
+        let settings = self.settings();
+        CodingRules {
+            min_size: ByteSize::new(self.limits.min_coded_chunk_size),
+            min_age: settings.gc_grace.into(),
+            max_nodes: settings.max_nodes_per_chunk as usize,
+        }
     }
 
     /// Reads the state if this replica last read it some time ago.

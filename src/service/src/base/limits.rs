@@ -25,6 +25,8 @@ section! {
         max_chunks_per_file: usize = default("32768", count(1, 1_048_576)),
         /// maximum size of a chunk, in bytes
         max_chunk_size: u64 = default("1099511627776", bytes(1, EIB)),
+        /// minimum size of a chunk that a policy with data shards converts, in bytes
+        min_coded_chunk_size: u64 = default("262144", bytes(256, 32 << 20)),
         /// maximum size of a file, in bytes
         max_file_size: u64 = default("1152921504606846976", bytes(1, EIB)),
         /// maximum number of node IDs in a request

@@ -32,6 +32,8 @@ pub struct ChunkLocation {
 pub struct FoundChunks {
     /// For each chunk in the order of the request; `None` if it is unknown.
     pub holders: Vec<Option<Vec<NodeId>>>,
+    /// For each chunk, the [shards](ChunkRow::shard_names) of those nodes.
+    pub shards: Vec<Vec<String>>,
     /// First address of each of these nodes.
     pub addresses: BTreeMap<NodeId, String>,
 }
@@ -199,6 +201,12 @@ impl Copies {
                     });
                 nodes.collect()
             });
+            let shards = view
+                .chunks
+                .get(id)
+                .zip(holders.as_ref())
+                .map(|(chunk, nodes)| chunk.shard_names(nodes));
+            found.shards.push(shards.unwrap_or_default());
             found.holders.push(holders);
         }
         Ok(At { index, value: found })

@@ -11,7 +11,7 @@ use zephyrfs_core::{Command, ReadSet, Rejection, Response};
 use zephyrfs_proto::coordinator as wire;
 
 use super::{Copies, validate};
-use crate::base::{ChunkDescription, RequestContext, ServiceError, local_at, unexpected_response};
+use crate::base::{RequestContext, ServiceError, local_at, unexpected_response};
 
 /// Chunks whose copy on the node does not count.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct RejectedCopies(pub Vec<ChunkId>);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ChangeReport {
     /// Chunks that it has stored.
-    pub chunks: Vec<ChunkDescription>,
+    pub chunks: Vec<wire::HeldChunk>,
     /// Ids of chunks that it no longer has. Ignored unless [`Copies::records_removals`].
     pub removed: Vec<String>,
     /// Results of its tasks to verify copies.
@@ -43,7 +43,7 @@ impl Copies {
     pub async fn report_chunks(
         &self,
         node_id: String,
-        chunks: Vec<ChunkDescription>,
+        chunks: Vec<wire::HeldChunk>,
         context: RequestContext,
     ) -> Result<At<RejectedCopies>, ServiceError> {
         self.report_changes(
@@ -74,7 +74,7 @@ impl Copies {
     ) -> Result<At<RejectedCopies>, ServiceError> {
         let node: NodeId = validate::id(&self.base.limits, "node_id", node_id)?;
         context.scope.check(node.as_str())?;
-        let held = validate::stored_chunks(&self.base.limits, chunks)?;
+        let held = validate::stored_chunks(&self.base.limits, chunks, &self.base.rules_context())?;
 
         let settings = self.base.settings();
         let removed = validate::removed_chunks(&self.base.limits, removed)?;

@@ -40,6 +40,8 @@ pub struct FileChunkDetails {
     pub index: u32,
     /// Nodes that store the chunk, followed by assigned nodes.
     pub nodes: Vec<NodeId>,
+    /// Their [shards](zephyrfs_core::row::ChunkRow::shard_names).
+    pub shards: Vec<String>,
 }
 
 /// A file in a list, without its chunks.
@@ -256,6 +258,7 @@ pub(super) fn chunks_of<'f>(
                 size: file.size_of(&entry.id, chunk),
                 index: entry.index,
                 nodes: chunk.nodes_stored_first().cloned().collect(),
+                shards: chunk.shard_names(chunk.nodes_stored_first()),
             })
         })
         .collect()

@@ -36,6 +36,7 @@ impl Files {
                 reason: TaskReason::Unconfirmed,
                 source: None,
                 replaces: None,
+                data_shards: None,
             };
             let command = Command::AssignReplicas(AssignReplicas {
                 copies: page.iter().map(copy).collect(),

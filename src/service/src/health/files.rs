@@ -125,7 +125,7 @@ impl Health {
 
     pub(super) fn shared_domain(&self, row: &ChunkRow, node_map: &NodeMap) -> Option<&'static str> {
         let settings = self.base.settings();
-        let wanted = row.wanted(settings.replication_factor as usize);
+        let wanted = row.wanted_nodes(settings.replication_factor as usize);
         node_map
             .topology
             .shared_domain(&readable_on(row, node_map), wanted, settings.placement())

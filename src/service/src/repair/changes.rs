@@ -63,6 +63,9 @@ impl Repairer {
             searched: Duration::ZERO,
         });
         work.searched = Duration::ZERO;
+        if self.findings.has_coding_policy() {
+            work.backlog.look_for_shard_nodes(nodes);
+        }
         work.backlog.follow_nodes(nodes, self.findings.most_copies());
         while work.followed < totals.index && work.backlog.has_room_for_events() {
             let Some(events) = self.events_after(work.followed).await? else {

@@ -325,6 +325,7 @@ impl Repairer {
             policy: &self.base.repair_policy(),
             placement: settings.placement(),
             trim_after: settings.trim_after.into(),
+            coding: self.base.coding_rules(),
             now: round.now,
             seed: self.base.ids.seed(),
             promised: ledger.since_node_map(),

@@ -6,7 +6,7 @@ use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::placement::{Purpose, explain};
 use zephyrfs_core::repair::{Brake, ChunkHealth, Condition};
-use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, TaskReason};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form, TaskReason};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{NodeMap, ReadSet};
 
@@ -53,7 +53,9 @@ impl Repairer {
             let nodes: Vec<_> = nodes
                 .filter(|id| self.hidden_copies(id, node_map).is_some())
                 .collect();
-            return Ok(Wait::HeldUp(if nodes.is_empty() {
+            return Ok(Wait::HeldUp(if nodes.is_empty() && row.has_shards() {
+                "too few shards are left; if `file get` fails and no disk can return, upload the file again, or delete it".to_owned()
+            } else if nodes.is_empty() {
                 "all copies are lost; if `file get` fails and no disk can return, upload the file again, or delete it".to_owned()
             } else {
                 format!(
@@ -72,6 +74,7 @@ impl Repairer {
                     _ if row.nodes_in(CopyState::Deleting).next().is_some() => {
                         "no node with a confirmed copy is available; a copy that was to be deleted may count again when its task ends"
                     }
+                    _ if row.has_shards() => "too few nodes with a shard are available",
                     _ => "no node with a copy is available",
                 }
                 .to_owned(),
@@ -87,7 +90,10 @@ impl Repairer {
                 "repair is paused until `coordinator repair resume`".to_owned(),
             ));
         }
-        let under_way = row.replicas.iter().filter(|replica| replica.state.is_expected());
+        let under_way = row
+            .replicas
+            .iter()
+            .filter(|replica| replica.state.is_expected() || matches!(replica.form, Form::Growing(_)));
         let reads = ReadSet {
             tasks: under_way
                 .map(|replica| (replica.node.clone(), id.clone()))
@@ -120,7 +126,13 @@ impl Repairer {
                 Purpose::Repair
             },
         );
-        if explained.iter().any(|(_, verdict)| verdict.is_ok()) {
+        // Without a further node, shards grow into whole copies.
+        let can_grow = row.nodes_in(CopyState::Stored).any(|node| {
+            row.form_on(node).shard().is_some()
+                && node_map.is_active(node)
+                && !node_map.is_full(node, row.size)
+        });
+        if can_grow || explained.iter().any(|(_, verdict)| verdict.is_ok()) {
             return Ok(Wait::InProgress("queued for repair".to_owned()));
         }
         let mut reasons: Vec<String> = explained

@@ -207,6 +207,12 @@ impl Repairer {
         let copies = policies.0.values().filter_map(|policy| policy.settings.copies);
         self.findings
             .set_demands(copies.collect(), self.base.engine.status().is_nearly_full);
+        let mut data_shards = policies
+            .0
+            .values()
+            .filter_map(|policy| policy.settings.data_shards);
+        self.findings
+            .set_has_coding_policy(data_shards.any(|data| data > 1));
         Ok(())
     }
 

@@ -85,6 +85,7 @@ struct TermReport {
     term: u64,
     report: RepairReport,
     has_logged_brake: bool,
+    has_coding_policy: bool,
 }
 
 impl RepairState {
@@ -153,6 +154,16 @@ impl RepairState {
         (report.policy_copies, report.is_nearly_full) = (policy_copies, is_nearly_full);
     }
 
+    /// Stores whether a policy asks for shards.
+    pub(super) fn set_has_coding_policy(&self, has_any: bool) {
+        self.lock().has_coding_policy = has_any;
+    }
+
+    /// Returns true if a policy asks for shards.
+    pub(super) fn has_coding_policy(&self) -> bool {
+        self.lock().has_coding_policy
+    }
+
     /// Returns the highest number of copies that a policy asks for; 0 without one.
     pub(super) fn most_copies(&self) -> usize {
         self.lock()
@@ -212,6 +223,7 @@ impl TermReport {
         *self = Self {
             term,
             has_logged_brake: false,
+            has_coding_policy: self.has_coding_policy,
             report: RepairReport {
                 since: Some(clock::now()),
                 bytes_assigned,

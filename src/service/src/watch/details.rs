@@ -224,7 +224,7 @@ fn of_chunk(id: ChunkId, change: ChunkChanged, about: ChangeDetails) -> ChangeDe
 }
 
 fn changed_copies(replicas: Box<[ChunkCopy]>) -> Vec<ChangedCopy> {
-    let changed_copies = |ChunkCopy { node, state }| ChangedCopy {
+    let changed_copies = |ChunkCopy { node, state, .. }| ChangedCopy {
         node,
         state: state.as_str(),
     };

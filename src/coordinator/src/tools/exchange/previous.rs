@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use zephyrfs_core::Dumper;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
 use zephyrfs_core::row::{
-    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, FileChunk, FileRow, HeartbeatRow,
+    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, FileChunk, FileRow, Form, HeartbeatRow,
     NodeRow, NodeStats, ObservedState, Row,
 };
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
@@ -234,6 +234,7 @@ impl Converter {
                     is_lost: false,
                     needs: Vec::new(),
                     other_sizes: Vec::new(),
+                    codings: Vec::new(),
                 });
             }
             Entry::Occupied(mut known) => {
@@ -260,6 +261,7 @@ impl Converter {
                 row.replicas.push(ChunkCopy {
                     node,
                     state: CopyState::Assigned,
+                    form: Form::Whole,
                 });
             }
         }

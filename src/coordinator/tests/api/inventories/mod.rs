@@ -4,26 +4,27 @@ mod streams;
 
 use std::time::Duration;
 
-use zephyrfs_coordinator::service::{ChunkDescription, InventoryResult, RequestContext, ServiceError};
+use zephyrfs_coordinator::service::{InventoryResult, RequestContext, ServiceError};
 use zephyrfs_core::Command;
 use zephyrfs_core::command::{DeleteCopies, DeleteFile, TrimCopies, TrimPlan, UpdateCluster};
 use zephyrfs_core::row::{DataSettings, TaskReason};
 use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_proto::coordinator::HeldChunk;
 
 use crate::harness::requests::file;
 use crate::harness::{Replica, TIMEOUT};
 
 /// Returns an inventory entry with the expected content.
-fn held(chunk: &str) -> ChunkDescription {
+fn held(chunk: &str) -> HeldChunk {
     holding(chunk, chunk)
 }
 
-fn holding(chunk: &str, content: &str) -> ChunkDescription {
-    ChunkDescription {
+fn holding(chunk: &str, content: &str) -> HeldChunk {
+    HeldChunk {
         chunk_id: chunk.to_owned(),
         hash: format!("hash of {content}"),
         size: 1_000,
-        index: 0,
+        ..HeldChunk::default()
     }
 }
 
@@ -35,11 +36,7 @@ async fn add_file(replica: &Replica) {
     replica.register_nodes(&["c"]).await;
 }
 
-async fn report_inventory(
-    replica: &Replica,
-    node: &str,
-    pages: Vec<Vec<ChunkDescription>>,
-) -> InventoryResult {
+async fn report_inventory(replica: &Replica, node: &str, pages: Vec<Vec<HeldChunk>>) -> InventoryResult {
     let mut inventory = replica
         .service
         .copies

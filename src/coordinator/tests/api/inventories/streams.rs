@@ -24,6 +24,8 @@ fn held(chunk_id: &str, hash: &str) -> wire::HeldChunk {
         chunk_id: chunk_id.to_owned(),
         hash: format!("hash of {hash}"),
         size: 1_000,
+        is_new_shard: false,
+        shard: String::new(),
     }
 }
 

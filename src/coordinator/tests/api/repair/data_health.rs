@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use zephyrfs_coordinator::service::{ChunkDescription, Repair};
+use zephyrfs_coordinator::service::Repair;
+use zephyrfs_proto::coordinator::HeldChunk;
 
 use super::start;
 use crate::harness::Replica;
@@ -19,11 +20,11 @@ async fn until_problems(replica: &Replica, repair: &mut Repair, kinds: &[&str]) 
 }
 
 async fn report(replica: &Replica, node: &str, chunk: &str) {
-    let chunk = ChunkDescription {
+    let chunk = HeldChunk {
         chunk_id: chunk.to_owned(),
         hash: format!("hash of {chunk}"),
         size: 1_000,
-        index: 0,
+        ..HeldChunk::default()
     };
     let reported = replica
         .service

@@ -112,7 +112,16 @@ async fn all_copies_on_a_large_missing_disk_count_as_left() {
             &number.to_string(),
             &ids.iter().map(String::as_str).collect::<Vec<_>>(),
         );
-        let chunks = file.chunks.clone();
+        let held = file
+            .chunks
+            .iter()
+            .map(|chunk| zephyrfs_proto::coordinator::HeldChunk {
+                chunk_id: chunk.chunk_id.clone(),
+                hash: chunk.hash.clone(),
+                size: chunk.size,
+                ..Default::default()
+            });
+        let chunks = held.collect();
         replica.add_file(file).await;
         replica
             .service

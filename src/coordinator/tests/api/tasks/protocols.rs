@@ -1,6 +1,7 @@
 //! Nodes that exchange chunks over HTTP, beside nodes that do not.
 
-use zephyrfs_coordinator::service::{ChunkDescription, FileListQuery, NodeRegistration};
+use zephyrfs_coordinator::service::{FileListQuery, NodeRegistration};
+use zephyrfs_proto::coordinator::HeldChunk;
 
 use super::Leader;
 use crate::harness::requests::{file, node, plain};
@@ -83,11 +84,11 @@ async fn stored_chunks_are_confirmed_together() {
         .register_file(file("f", &["x", "y"]), plain())
         .await
         .unwrap();
-    let stored = |id: &str| ChunkDescription {
+    let stored = |id: &str| HeldChunk {
         chunk_id: id.to_owned(),
         hash: format!("hash of {id}"),
         size: 1_000,
-        index: 0,
+        ..HeldChunk::default()
     };
     let report = async |node: &str, chunks: &[&str]| {
         let chunks = chunks.iter().copied().map(stored).collect();
@@ -103,7 +104,7 @@ async fn stored_chunks_are_confirmed_together() {
         assert_eq!(report("d", &["x", "y", "x", "unknown"]).await, Ok(vec![]));
     }
     assert!(leader.locations("x").await.contains(&"d".to_owned()));
-    let other = ChunkDescription {
+    let other = HeldChunk {
         hash: "other".to_owned(),
         ..stored("x")
     };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
+use zephyrfs_core::row::Form;
 
 use zephyrfs_coordinator::service::{NodeStateRequest, TaskDetails};
 use zephyrfs_core::Command;
@@ -179,6 +180,8 @@ async fn two_of_three(leader: &Leader, id: &str, count: usize) {
                 chunk: placement.chunk.clone(),
                 hash: format!("hash of {}", placement.chunk).as_str().into(),
                 size: ByteSize::new(1_000),
+                form: Form::Whole,
+                is_new_shard: false,
             });
         }
     }

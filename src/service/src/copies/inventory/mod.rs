@@ -25,12 +25,11 @@ use zephyrfs_core::repair::missing_disk;
 use zephyrfs_core::row::{ChunkRow, CopyState, DiskEvidence, TaskKind};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::inventory::{PARTS, PartDigest};
 
 use super::{Copies, validate};
-use crate::base::{
-    Base, ChunkDescription, InvalidField, NodeProcess, ServiceError, local_at, unexpected_response,
-};
+use crate::base::{Base, InvalidField, NodeProcess, ServiceError, local_at, unexpected_response};
 use expected::{ExpectedChunks, MAX_CHUNKS, key_of, part_of_key};
 use slots::InventorySlot;
 
@@ -223,7 +222,13 @@ fn add_to_part(parts: &mut [PartDigest], node: &NodeId, id: &ChunkId, row: &Chun
     if id.is_previous() || !row.other_sizes.is_empty() {
         *part = PartDigest::UNKNOWN;
     } else if row.state_on(node) == Some(CopyState::Stored) {
-        part.add(id.as_str(), row.hash.as_str(), row.size.get());
+        let form = row.form_on(node).without_task();
+        if form.shard().is_none() {
+            part.add(id.as_str(), row.hash.as_str(), row.size.get());
+        }
+        if let Some(shard) = form.named_shard() {
+            part.add_shard(id.as_str(), &shard.to_string());
+        }
     }
 }
 
@@ -270,12 +275,12 @@ impl Inventory {
     ///
     /// # Errors
     /// [`ServiceError`]; differences that were already recorded remain.
-    pub async fn take(&mut self, chunks: Vec<ChunkDescription>) -> Result<(), ServiceError> {
+    pub async fn take(&mut self, chunks: Vec<wire::HeldChunk>) -> Result<(), ServiceError> {
         if self.taken.chunks + chunks.len() as u64 > MAX_CHUNKS as u64 {
             let problem = format!("must be at most {MAX_CHUNKS} in one inventory");
             return Err(ServiceError::TooLarge(InvalidField::new("chunks", problem)));
         }
-        let held = validate::held_chunks(&self.base.limits, chunks)?;
+        let held = validate::held_chunks(&self.base.limits, chunks, &self.base.rules_context())?;
         self.taken.chunks += held.len() as u64;
         for held in held.chunks(PAGE) {
             for held in held {
@@ -405,7 +410,7 @@ impl Inventory {
         let resized = held.iter().filter(|held| {
             view.chunks
                 .get(&held.chunk)
-                .is_some_and(|row| row.size != held.size)
+                .is_some_and(|row| row.size != held.size && held.form.shard().is_none())
         });
         self.wrong_size.extend(
             resized

@@ -7,9 +7,12 @@ use zephyrfs_core::command::{PAGE, StartDeletions, TaskRef};
 use zephyrfs_core::engine::{At, Freshness, TaskKey};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{
-    NodeLookup, Standing, TaskClass, addresses_to_test, holders_to_verify, strength_by,
+    NodeLookup, Standing, TaskClass, addresses_to_test, copies_to_verify, holders_to_verify, strength_by,
 };
-use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence, NodeRow, TaskKind, TaskReason, TaskRow};
+use zephyrfs_core::row::{
+    ChunkRow, ClusterRow, CopyState, DiskEvidence, Form, NodeRow, Shard, TaskKind, TaskReason, TaskRow,
+    strength_of,
+};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, NodeMap, ReadSet, View};
 use zephyrfs_proto::task::{Source, Task};
@@ -29,7 +32,7 @@ const MAX_BYTES: usize = 256 << 10;
 
 /// Time in which the leader notices that a restarted node is empty.
 const REVIEW_TIME: Millis = Millis::from_seconds(30);
-/// Maximum number of sources in a task.
+/// Maximum number of sources with a whole copy in a task.
 const MAX_SOURCES: usize = 5;
 
 /// Maximum time that a heartbeat response waits for the leader. After that the next response delivers the tasks.
@@ -122,7 +125,7 @@ impl Copies {
         let is_due = |((node, chunk), task): &(&TaskKey, &TaskRow)| {
             task.is_planned
                 && delivery.may_tell(node, chunk, task)
-                && !delivery.depends_on_late_nodes(node, chunk, task)
+                && !delivery.depends_on_late_nodes(chunk, task)
         };
         let planned = delivery.view.tasks.iter().filter(is_due);
         let planned: Vec<TaskRef> = planned
@@ -188,7 +191,7 @@ impl Delivery {
         by_urgency(node, &self.view)
             .into_iter()
             .filter(|((_, chunk), task)| {
-                !task.is_planned && self.may_tell(node, chunk, task) && self.is_still_safe(node, chunk, task)
+                !task.is_planned && self.may_tell(node, chunk, task) && self.is_still_safe(chunk, task)
             })
             .filter_map(|((node, chunk), task)| task_message(node, chunk, task, &self.view))
             .take(MAX_TASKS)
@@ -218,28 +221,27 @@ impl Delivery {
 
     /// Returns true if a task can still be delivered. A copy that was surplus when the task was planned may be needed
     /// by now, because other nodes fell silent or are late.
-    fn is_still_safe(&self, node: &NodeId, chunk: &ChunkId, task: &TaskRow) -> bool {
+    fn is_still_safe(&self, chunk: &ChunkId, task: &TaskRow) -> bool {
         if !task.deletes_surplus_copy() {
             return true;
         }
-        self.has_enough_others(node, chunk, |other| !self.node_map.is_late(other))
+        self.has_enough_others(chunk, |other| !self.node_map.is_late(other))
     }
 
     /// Returns true if there are only enough other copies if late nodes send another heartbeat. Then it is too early to
     /// start or cancel the deletion.
-    fn depends_on_late_nodes(&self, node: &NodeId, chunk: &ChunkId, task: &TaskRow) -> bool {
-        !self.is_still_safe(node, chunk, task) && self.has_enough_others(node, chunk, |_| true)
+    fn depends_on_late_nodes(&self, chunk: &ChunkId, task: &TaskRow) -> bool {
+        !self.is_still_safe(chunk, task) && self.has_enough_others(chunk, |_| true)
     }
 
     /// Returns true if no file references the chunk, or if enough other copies are certainly stored on nodes that match
     /// `filter`.
-    fn has_enough_others(&self, node: &NodeId, chunk: &ChunkId, filter: impl Fn(&NodeId) -> bool) -> bool {
+    fn has_enough_others(&self, chunk: &ChunkId, filter: impl Fn(&NodeId) -> bool) -> bool {
         let Some(row) = self.view.chunks.get(chunk).filter(|row| row.is_referenced()) else {
             return true;
         };
-        let proven = strength_by(row, &self.view, |other, copy| {
-            copy.is_proven && other != node && filter(other)
-        });
+        // The copy that is being deleted is not proven, and the shard that a cut leaves is.
+        let proven = strength_by(row, &self.view, |other, copy| copy.is_proven && filter(other));
         proven >= row.wanted(self.wanted).max(1)
     }
 }
@@ -262,62 +264,82 @@ fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> 
     let row = view.chunks.get(chunk)?;
     let sources = match task.kind {
         TaskKind::Delete if !task.is_verified_deletion() => Vec::new(),
-        TaskKind::Delete | TaskKind::Verify => {
-            let leaving = task.source.as_ref().filter(|_| task.kind == TaskKind::Verify);
-            let others = holders_to_verify(row, view).filter(|id| Some(*id) != leaving);
-            let untested = addresses_to_test(row, view).filter(|_| task.reason == TaskReason::Audit);
+        TaskKind::Delete => {
+            let others = holders_to_verify(row, view).filter(|id| *id != node);
             others
-                .chain(untested)
-                .filter_map(|id| Some(source((id, view.nodes.get(id)?))))
+                .filter_map(|id| source(id, row.form_on(id).shard(), view))
+                .collect()
+        }
+        TaskKind::Verify => {
+            let untested = addresses_to_test(row, view).filter(|_| task.reason == TaskReason::Audit);
+            copies_to_verify(row, node, task, view)
+                .into_iter()
+                .chain(untested.map(|id| (id, None)))
+                .filter_map(|(id, shard)| source(id, shard, view))
                 .collect()
         }
         TaskKind::Replicate => {
             let sources = sources(node, row, task, view);
-            if sources.is_empty() || !row.is_referenced() || may_be_emptied(node, view) {
+            let has_own = row.state_on(node) == Some(CopyState::Stored);
+            if sources.is_empty() && !has_own || !row.is_referenced() || may_be_emptied(node, view) {
                 return None;
             }
             sources
         }
     };
+    let shard = match row.form_on(node) {
+        Form::Growing(_) | Form::Tidying(_) => None,
+        form => form
+            .named_shard()
+            .filter(|_| task.kind == TaskKind::Replicate || task.is_cut()),
+    };
+    // An older release would make a whole copy, and the task would never end.
+    if shard.is_some() && !view.node(node)?.handles_shards() {
+        return None;
+    }
     Some(Task {
         id: task.id.to_string(),
-        kind: task.kind.as_str().to_owned(),
+        kind: task.action().to_owned(),
         chunk_id: chunk.public().into(),
         hash: row.hash.as_str().to_owned(),
         size: row.size.to_wire().cast_unsigned(),
         sources,
         deadline: task.deadline.as_unix_seconds(),
         is_audit: task.kind == TaskKind::Verify && task.source.is_none(),
+        shard: shard.map(|shard| shard.to_string()).unwrap_or_default(),
     })
 }
 
 /// Returns the nodes to fetch a chunk from: those that confirmed a copy, or if there are none, those that
 /// may have one. The list starts with the source of the task, and with the next node at each further attempt.
 fn sources(to: &NodeId, row: &ChunkRow, task: &TaskRow, view: &View) -> Vec<Source> {
-    let matching = |filter: fn(Standing) -> bool| -> Vec<(&NodeId, &NodeRow)> {
-        let copies = Standing::of_copies(row, view).filter(|(id, copy)| *id != to && filter(*copy));
-        copies.filter_map(|(id, _)| Some((id, view.node(id)?))).collect()
+    let shard_on = |id: &NodeId| row.form_on(id).shard();
+    let matching = |filter: fn(Standing) -> bool| -> Vec<&NodeId> {
+        // A shard that is to grow helps to restore its own chunk.
+        let is_other = |id: &NodeId, copy: Standing| id != to || copy.is_source && shard_on(id).is_some();
+        let copies = Standing::of_copies(row, view).filter(|(id, copy)| is_other(id, *copy) && filter(*copy));
+        copies.map(|(id, _)| id).collect()
     };
     let mut sources = matching(|copy| copy.is_source);
-    if sources.is_empty() {
-        sources = matching(|copy| copy.is_last_resort);
+    if strength_of(sources.iter().map(|id| shard_on(id))) == 0 {
+        sources = matching(|copy| copy.is_source || copy.is_last_resort);
     }
-    let first = sources
-        .iter()
-        .position(|(id, _)| Some(*id) == task.source.as_ref());
+    let first = sources.iter().position(|id| Some(*id) == task.source.as_ref());
     let passed_over = task.attempt.saturating_sub(1) as usize;
     if let Some(count) = std::num::NonZeroUsize::new(sources.len()) {
         sources.rotate_left((first.unwrap_or_default() + passed_over) % count);
     }
-
-    sources.into_iter().map(source).take(MAX_SOURCES).collect()
+    let (whole, shards): (Vec<_>, Vec<_>) = sources.into_iter().partition(|id| shard_on(id).is_none());
+    let sources = whole.into_iter().take(MAX_SOURCES).chain(shards);
+    sources.filter_map(|id| source(id, shard_on(id), view)).collect()
 }
 
-fn source((id, node): (&NodeId, &NodeRow)) -> Source {
-    Source {
+fn source(id: &NodeId, shard: Option<Shard>, view: &View) -> Option<Source> {
+    Some(Source {
         node_id: id.as_str().to_owned(),
-        address: node.client_address().to_owned(),
-    }
+        address: view.node(id)?.client_address().to_owned(),
+        shard: shard.map(|shard| shard.to_string()).unwrap_or_default(),
+    })
 }
 
 /// Returns true if all copies on a node without inventories may soon be recorded as lost. That would include a new one.

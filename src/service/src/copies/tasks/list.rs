@@ -120,7 +120,7 @@ impl Copies {
             };
             TaskDetails {
                 id: task.id,
-                kind: task.kind.as_str(),
+                kind: task.action(),
                 chunk: chunk.public(),
                 node,
                 state: state.as_str(),

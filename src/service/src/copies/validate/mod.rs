@@ -4,12 +4,13 @@ mod tasks;
 
 use zephyrfs_core::Context;
 use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE, Verification};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
-use zephyrfs_core::row::Cause;
+use zephyrfs_core::row::{Cause, Form, Shard};
 use zephyrfs_proto::coordinator as wire;
 
 use crate::base::validate::{byte_size, invalid, node_ids, plain_text, quoted};
-use crate::base::{ChunkDescription, Limits, ServiceError};
+use crate::base::{Limits, ServiceError};
 
 pub(super) use crate::base::validate::{at_most, count_or_all, id, optional_id, page_size};
 pub(super) use tasks::{TaskState, task_state};
@@ -61,27 +62,49 @@ pub(crate) fn location_update(
 /// Validates chunks that a node has just stored.
 pub(crate) fn stored_chunks(
     limits: &Limits,
-    chunks: Vec<ChunkDescription>,
+    chunks: Vec<wire::HeldChunk>,
+    rules: &Context,
 ) -> Result<Vec<HeldChunk>, ServiceError> {
     at_most("chunks", "chunks", chunks.len(), PAGE)?;
-    held_chunks(limits, chunks)
+    held_chunks(limits, chunks, rules)
 }
 
 /// Validates the chunks that a node reported in its inventory.
 pub(crate) fn held_chunks(
     limits: &Limits,
-    chunks: Vec<ChunkDescription>,
+    chunks: Vec<wire::HeldChunk>,
+    rules: &Context,
 ) -> Result<Vec<HeldChunk>, ServiceError> {
-    let check = |(position, description): (usize, ChunkDescription)| {
+    let mut held = Vec::with_capacity(chunks.len());
+    for (position, chunk) in chunks.into_iter().enumerate() {
         let field = |name: &str| format!("chunks[{position}].{name}");
-        let hash = plain_text(field("hash"), description.hash, limits.max_id_length)?;
-        Ok(HeldChunk {
-            chunk: id(limits, field("chunk_id"), description.chunk_id)?,
-            hash: ContentHash::from(hash),
-            size: byte_size(field("size"), description.size, limits.max_chunk_size)?,
-        })
-    };
-    chunks.into_iter().enumerate().map(check).collect()
+        let hash = plain_text(field("hash"), chunk.hash, limits.max_id_length)?;
+        let id: ChunkId = id(limits, field("chunk_id"), chunk.chunk_id)?;
+        let size = byte_size(field("size"), chunk.size, limits.max_chunk_size)?;
+        let named = (!chunk.shard.is_empty()).then(|| shard(&field("shard"), &chunk.shard));
+        // A state from an older backup cannot name shards until its data version has risen.
+        let knows_shards = rules.version >= Version::SHARDS;
+        let (hash, form) = match named.transpose()? {
+            Some(shard) if knows_shards && hash.is_empty() => (ContentHash::from(&id), Form::Shard(shard)),
+            Some(shard) if knows_shards => (hash.into(), Form::Split(shard)),
+            Some(_) if hash.is_empty() => continue,
+            Some(_) | None => (hash.into(), Form::Whole),
+        };
+        let is_new_shard = chunk.is_new_shard && form != Form::Whole;
+        held.push(HeldChunk {
+            chunk: id,
+            hash,
+            size,
+            form,
+            is_new_shard,
+        });
+    }
+    Ok(held)
+}
+
+fn shard(field: &str, name: &str) -> Result<Shard, ServiceError> {
+    let problem = "must be the number of data shards and an index, such as 4-0";
+    Shard::named(name).map_or_else(|| invalid(field, problem), Ok)
 }
 
 /// Validates the ids of chunks that a node no longer has.
@@ -112,6 +135,17 @@ pub(crate) fn verifications(
                 ));
             }
         }
+        at_most(
+            "verifications.shards",
+            "nodes",
+            report.shards.len(),
+            limits.max_node_ids_per_request,
+        )?;
+        let mut shards = Vec::new();
+        for (node, name) in report.shard_nodes.into_iter().zip(report.shards) {
+            let node = id(limits, "verifications.shard_nodes", node)?;
+            shards.push((node, shard("verifications.shards", &name)?));
+        }
         Ok(Verification {
             chunk: id(limits, "verifications.chunk_id", report.chunk_id)?,
             task: report
@@ -120,6 +154,8 @@ pub(crate) fn verifications(
                 .or_else(|_| invalid("verifications.task_id", "must be the id of a task"))?,
             deadline: report.deadline,
             addresses,
+            shards,
+            refuted: node_ids(limits, "verifications.refuted", report.refuted)?,
             good: node_ids(limits, "verifications.good", report.good)?,
             bad: node_ids(limits, "verifications.bad", report.bad)?,
             causes: causes

@@ -5,8 +5,9 @@ use std::time::Instant;
 
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{ChunkId, FileId};
+use zephyrfs_core::repair::{CodingRules, Layout};
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{ChunkRow, FileRow};
+use zephyrfs_core::row::{AppliedPolicies, ChunkRow, FileRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_core::{ReadSet, View};
 
@@ -18,7 +19,7 @@ use crate::files::stages::batches;
 const MAX_SHARED: usize = 100_000;
 
 /// What a change of a policy would do.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PolicyEffect {
     /// Size of the copies that repair would make.
     pub to_copy: ByteSize,
@@ -34,6 +35,14 @@ pub struct PolicyEffect {
     pub ends_versions_at_once: bool,
     /// All files were examined.
     pub is_complete: bool,
+    /// Bytes that conversions would free; negative if they would need more.
+    pub saved: i64,
+    /// Bytes that nodes would exchange for them.
+    pub conversion_traffic: ByteSize,
+    /// Nodes that each coded chunk needs; 0 for whole copies.
+    pub nodes_needed: usize,
+    /// What an operator should know about coding.
+    pub notes: Vec<String>,
 }
 
 /// A chunk whose files change.
@@ -42,6 +51,8 @@ struct ChangedChunk {
     row: ChunkRow,
     stored: usize,
     wanted_before: usize,
+    /// The copies that it has now.
+    layout: Layout,
     /// Number of its files that were not seen yet.
     unseen: u32,
 }
@@ -49,15 +60,16 @@ struct ChangedChunk {
 struct Estimate {
     effect: PolicyEffect,
     factor: usize,
+    coding: CodingRules,
     shared: BTreeMap<ChunkId, ChangedChunk>,
 }
 
 impl Estimate {
-    /// Records that a file of a chunk needs another number of copies, or expires.
+    /// Records that a file of a chunk needs other copies, or expires.
     fn change(
         &mut self,
         (id, row): (&ChunkId, &ChunkRow),
-        (old, new): (Option<u32>, Option<u32>),
+        (old, new): (&AppliedPolicies, &AppliedPolicies),
         expires: bool,
     ) {
         let mut chunk = self.shared.remove(id).unwrap_or_else(|| ChangedChunk {
@@ -67,31 +79,46 @@ impl Estimate {
             },
             stored: row.stored_strength(),
             wanted_before: row.wanted(self.factor),
+            layout: Layout::new(row.wanted(self.factor), row.stored_data_shards()),
             unseen: row.sharers.saturating_add(1),
         });
-        for (copies, files) in [(old, -1), (new.filter(|_| !expires), 1)] {
-            if let Some(copies) = copies {
-                chunk.row.count_need(copies, files);
-            }
-        }
+        chunk.row.count_policies(old, -1);
+        chunk.row.count_policies(new, i64::from(!expires));
         match chunk.row.sharers.checked_sub(expires.into()) {
             Some(sharers) => chunk.row.sharers = sharers,
             None => chunk.row.home = None,
         }
         chunk.unseen = chunk.unseen.saturating_sub(1);
         if chunk.unseen == 0 {
-            self.count(&chunk);
+            self.count(id, &chunk);
         } else {
             self.shared.insert(id.clone(), chunk);
         }
     }
 
-    fn count(&mut self, chunk: &ChangedChunk) {
+    fn count(&mut self, id: &ChunkId, chunk: &ChangedChunk) {
         let wanted = if chunk.row.is_referenced() {
             chunk.row.wanted(self.factor)
         } else {
             0
         };
+        let layout = self
+            .coding
+            .layout_of(id, &chunk.row, self.factor)
+            .unwrap_or(Layout::new(wanted, 1));
+        if wanted > 0 && chunk.stored > 0 && (layout.is_coded() || chunk.layout.is_coded()) {
+            let (effect, size) = (&mut self.effect, chunk.row.size);
+            let saved = chunk.layout.space(size).to_wire() - layout.space(size).to_wire();
+            effect.saved = effect.saved.saturating_add(saved);
+            effect.conversion_traffic = effect
+                .conversion_traffic
+                .plus(chunk.layout.traffic_to(layout, size));
+            return;
+        }
+        if wanted == 0 && chunk.layout.is_coded() {
+            self.effect.to_delete = self.effect.to_delete.plus(chunk.layout.space(chunk.row.size));
+            return;
+        }
         let bytes = |copies: usize| ByteSize::new(chunk.row.size.get().saturating_mul(copies as u64));
         if wanted > chunk.wanted_before && chunk.stored > 0 {
             self.effect.to_copy = self
@@ -108,8 +135,8 @@ impl Estimate {
 
     fn finish(mut self, is_complete: bool) -> PolicyEffect {
         std::mem::take(&mut self.shared)
-            .values()
-            .for_each(|chunk| self.count(chunk));
+            .iter()
+            .for_each(|(id, chunk)| self.count(id, chunk));
         PolicyEffect {
             is_complete,
             ..self.effect
@@ -138,8 +165,14 @@ impl Files {
                 ..PolicyEffect::default()
             },
             factor: self.base.settings().replication_factor as usize,
+            coding: self.base.coding_rules(),
             shared: BTreeMap::new(),
         };
+        let layout = self.layout_below(prefix, &new.policies);
+        if layout.is_coded() {
+            estimate.effect.nodes_needed = layout.nodes();
+            estimate.effect.notes = self.notes_about(layout).await?;
+        }
         for (stage, prefix) in super::places(prefix) {
             let mut scan = self.base.scan_files((stage, &prefix), freshness, None);
             while let Some(mut page) = scan.next_page().await? {
@@ -152,7 +185,9 @@ impl Files {
                     let [old, new] = [old, &*new].map(|rules| Retention::new(rules, lifetimes).end(id, row));
                     new.is_some_and(|new| new <= ends_at && old.is_none_or(|old| old > new.max(now)))
                 };
-                page.retain(|(id, row)| row.policies.copies != new.policies.copies(id) || expires(id, row));
+                page.retain(|(id, row)| {
+                    !row.policies.stores_like(&new.policies.applied_to(id)) || expires(id, row)
+                });
                 for files in batches(page) {
                     if has_passed(Some(until)) || estimate.shared.len() >= MAX_SHARED {
                         return Ok(estimate.finish(false));
@@ -167,15 +202,14 @@ impl Files {
                         .await?
                         .value;
                     for (id, row) in &view.files {
-                        let (copies, expires) =
-                            ((row.policies.copies, new.policies.copies(id)), expires(id, row));
+                        let (applied, expires) = (new.policies.applied_to(id), expires(id, row));
                         estimate.effect.expiring_files += u64::from(expires && !id.is_current());
                         estimate.effect.expiring_current_files += u64::from(expires && id.is_current());
                         for chunk in row
                             .distinct_chunks()
                             .filter_map(|chunk| view.chunks.get_key_value(&chunk.id))
                         {
-                            estimate.change(chunk, copies, expires);
+                            estimate.change(chunk, (&row.policies, &applied), expires);
                         }
                     }
                 }

@@ -1,5 +1,6 @@
 //! Policies by prefix: their changes, and the passes that apply them to existing files.
 
+mod coding;
 mod effect;
 
 use std::time::{Duration, Instant};
@@ -140,6 +141,11 @@ impl Files {
         } else if !self.base.has_version(Version::DIRECTORY) {
             change.public = None;
         }
+        if change.data_shards.flatten().is_some() {
+            self.require(Version::SHARDS)?;
+        } else if !self.base.has_version(Version::SHARDS) {
+            change.data_shards = None;
+        }
         let idempotency = self.base.idempotency(&context, || {
             Fingerprinter::of("change_policy")
                 .text(&format!("{change:?}"))
@@ -149,6 +155,11 @@ impl Files {
         let prefix = old.value.policies.spelling_of(&change.prefix);
         change.prefix.clone_from(&prefix);
         let new = change.changed(self.base.ids.request(), &old.value, &self.base.rules_context());
+        if let Ok(new) = &new
+            && (change.copies.flatten().is_some() || change.data_shards.flatten().is_some())
+        {
+            self.check_layout(&prefix, &new.policies)?;
+        }
         if is_dry_run {
             let new = new.map_err(|rejection| ServiceError::Rejected {
                 rejection,

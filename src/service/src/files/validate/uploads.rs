@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use zephyrfs_core::command::ChangePolicy;
 use zephyrfs_core::row::capability::CHUNKS_HTTP;
-use zephyrfs_core::row::{Attributes, FileKind, Metadata, Publicity, content_size};
+use zephyrfs_core::row::{Attributes, FileKind, MAX_DATA_SHARDS, Metadata, Publicity, content_size};
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
@@ -209,6 +209,7 @@ pub(crate) fn policy_change(
         expire_after,
         public,
         is_lifecycle_rule,
+        data_shards,
     } = change;
     if requested.is_none()
         && keep_deleted.is_none()
@@ -216,10 +217,11 @@ pub(crate) fn policy_change(
         && expire_after.is_none()
         && encryption.is_none()
         && public.is_none()
+        && data_shards.is_none()
     {
         return invalid(
             "body",
-            "must have at least one of copies, keep_deleted, expire_after, encryption, public and quota",
+            "must have at least one of copies, data_shards, keep_deleted, expire_after, encryption, public and quota",
         );
     }
     let span = |text: String| match duration::parse(&text).filter(|span| *span <= MAX_KEEP) {
@@ -244,7 +246,13 @@ pub(crate) fn policy_change(
     let quota = quota
         .map(|quota| byte_size("quota", quota, u64::MAX))
         .transpose()?;
+    let data_shards = match data_shards.map(u8::try_from) {
+        None => None,
+        Some(Ok(data @ ..=MAX_DATA_SHARDS)) => Some(Some(data).filter(|data| *data > 0)),
+        Some(_) => return invalid("data_shards", format!("must be at most {MAX_DATA_SHARDS}")),
+    };
     Ok(ChangePolicy {
+        data_shards,
         public: public.map(|name| publicity(&name, &prefix)).transpose()?,
         is_lifecycle_rule,
         prefix: plain_text("prefix", prefix, limits.for_files().max_id_length)?,

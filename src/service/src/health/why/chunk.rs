@@ -11,6 +11,7 @@ use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, NodeStatus, Ta
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 use zephyrfs_core::{NodeMap, ReadSet, Rejection};
 
+use super::coding::{Coding, describe_form};
 use super::{MAX_TASKS, Why, poor_spread, rfc3339};
 use crate::base::{RequestContext, ServiceError, local_at, validate};
 use crate::copies::is_waiting;
@@ -65,8 +66,16 @@ impl Health {
         let tasks = self.copies.task_details(tasks, context, local_at(index)).await?;
         let RecentChanges { changes, after } =
             self.watch.recent_changes(&["chunk", "task"], id.as_str()).await?;
+        let mut summary = summary(&id, &facts, &obstacles);
+        if let Some(coding) = self.coding_of(&id, row, &node_map) {
+            let state = coding.describe(false);
+            summary += &format!(" It {state}.");
+            if matches!(coding, Coding::Waits(_) | Coding::Whole(_)) {
+                obstacles.push(format!("it {state}"));
+            }
+        }
         let value = Why {
-            summary: summary(&id, &facts, &obstacles),
+            summary,
             kind: "chunk",
             id: id.into(),
             obstacles,
@@ -127,7 +136,11 @@ impl Health {
             }
             None => {
                 obstacles.extend(self.shared_domain(row, node_map).map(poor_spread));
-                obstacles.extend(extra_copies(&health, wanted, node_map).map(str::to_owned));
+                obstacles.extend(
+                    extra_copies(&health, wanted, node_map)
+                        .filter(|_| !row.has_shards())
+                        .map(str::to_owned),
+                );
             }
         }
         let facts = ChunkFacts {
@@ -150,6 +163,7 @@ impl Health {
             wanted,
             available: row.strength_on(&health.available),
             missing: health.missing,
+            has_shards: row.replicas.iter().any(|copy| copy.form.shard().is_some()),
             condition: Condition::of(row, node_map, self.base.settings().replication_factor as usize),
             class: health.lacking_since.map(|_| TaskClass::from(health.reason)),
             lacking_since: health.lacking_since,
@@ -189,7 +203,8 @@ fn counts(row: &ChunkRow, replica: &ChunkCopy, node: Option<&NodeRow>, health: &
         _ if health.counted.contains(&replica.node) => "expected",
         _ => "not counted",
     };
-    format!("{effect}: {}", copy.reason.as_str())
+    let form = describe_form(replica.state, replica.form).map(|form| format!(" ({form})"));
+    format!("{effect}: {}{}", copy.reason.as_str(), form.unwrap_or_default())
 }
 
 fn summary(id: &ChunkId, facts: &ChunkFacts, obstacles: &[String]) -> String {
@@ -227,6 +242,14 @@ fn summary(id: &ChunkId, facts: &ChunkFacts, obstacles: &[String]) -> String {
             "Chunk {id} ({size}, {holders}) is {}: {obstacle}.",
             facts.condition.as_str()
         ),
+        None if facts.has_shards => format!(
+            "Chunk {id} ({size}, {holders}) is as safe as {available} copies, and {wanted} are desired."
+        ),
+        Some(since) if facts.has_shards => format!(
+            "Chunk {id} ({size}, {holders}) has lacked shards since {}{caveat}: it is as safe as {available} of {wanted} \
+             copies{draining}; {obstacle}.",
+            rfc3339(since)
+        ),
         None => format!(
             "Chunk {id} ({size}, {holders}) has enough copies: {available} are available, {wanted} are desired."
         ),
@@ -263,6 +286,8 @@ pub struct ChunkFacts {
     pub available: usize,
     /// Missing copies that are not assigned to a node yet.
     pub missing: usize,
+    /// Some copies are shards. The numbers of copies are then strengths.
+    pub has_shards: bool,
     /// Urgency of the repair; `None` if no copies are missing.
     pub class: Option<TaskClass>,
     /// Time since which copies are missing.
@@ -299,7 +324,7 @@ fn waiting_reason(chunk: &ChunkRow) -> String {
 
 #[cfg(test)]
 mod tests {
-    use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState};
+    use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form};
     use zephyrfs_core::units::{ByteSize, Timestamp};
 
     use super::waiting_reason;
@@ -318,10 +343,12 @@ mod tests {
                 replicas: vec![ChunkCopy {
                     node: "a".into(),
                     state,
+                    form: Form::Whole,
                 }],
                 is_lost: false,
                 needs: Vec::new(),
                 other_sizes: Vec::new(),
+                codings: Vec::new(),
             })
         };
         assert!(reason(CopyState::Stored).contains("its copies are kept"));

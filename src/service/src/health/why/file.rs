@@ -1,9 +1,12 @@
 //! Explanation of a file's health.
 
+use std::collections::BTreeMap;
+
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::{ReadSet, Rejection};
 
+use super::coding::Coding;
 use super::{Why, poor_spread};
 use crate::base::{RequestContext, ServiceError, local_at, validate};
 use crate::health::Health;
@@ -11,6 +14,9 @@ use crate::watch::RecentChanges;
 
 /// Maximum number of chunks to explain. Each explanation checks all nodes.
 const MAX_CHUNKS: usize = 10;
+
+/// Maximum number of groups of chunks whose coding the summary describes.
+const MAX_CODINGS: usize = 3;
 
 impl Health {
     /// Explains the health of a file by its worst chunks.
@@ -60,7 +66,7 @@ impl Health {
         }
         let spread = self.shared_domain_of(file, &view, &node_map).map(poor_spread);
         obstacles.extend(spread.clone());
-        let summary = match affected.first().zip(obstacles.first()) {
+        let mut summary = match affected.first().zip(obstacles.first()) {
             None => format!(
                 "File {id} is healthy: each of its chunks has enough copies{}.",
                 spread.map(|text| format!(", but {text}")).unwrap_or_default()
@@ -72,6 +78,25 @@ impl Health {
                 file.chunks.len()
             ),
         };
+        let mut codings = BTreeMap::<Coding, usize>::new();
+        for (chunk, row) in &view.chunks {
+            if let Some(coding) = self.coding_of(chunk, row, &node_map) {
+                *codings.entry(coding).or_default() += 1;
+            }
+        }
+        for (position, (coding, chunks)) in codings.into_iter().take(MAX_CHUNKS).enumerate() {
+            let state = format!(
+                "{chunks} of its {} chunks {}",
+                view.chunks.len(),
+                coding.describe(chunks > 1)
+            );
+            if position < MAX_CODINGS {
+                summary += &format!(" {state}.");
+            }
+            if matches!(coding, Coding::Waits(_) | Coding::Whole(_)) {
+                obstacles.push(state);
+            }
+        }
         // It can be large, and other requests run during the search.
         drop(view);
         let RecentChanges { changes, after } = self.watch.recent_changes(&["file"], id.as_str()).await?;

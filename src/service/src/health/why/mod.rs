@@ -4,6 +4,7 @@
 //! failing nodes are only known to the leader; work that waits for them is reported as "queued for repair".
 
 mod chunk;
+mod coding;
 mod file;
 mod node;
 mod task;

@@ -22,16 +22,17 @@ const PUBLIC = {
 };
 
 /** A request with these values clears all settings. */
-const UNSET = { quota: 0, copies: 0, keep_deleted: "", expire_after: "", encryption: "", public: "" };
+const UNSET = { quota: 0, copies: 0, data_shards: 0, keep_deleted: "", expire_after: "", encryption: "", public: "" };
 
 /** @param {string} prefix */
 const titleOf = (prefix) => (["", "/"].includes(prefix) ? "all files" : escaped(prefix));
 
 /** @param {Settings} policy */
-function summary({ quota, used_bytes, copies, keep_deleted, expire_after, encryption, public: access }) {
+function summary({ quota, used_bytes, copies, data_shards, keep_deleted, expire_after, encryption, public: access }) {
   const parts = [
     quota && (used_bytes === undefined ? `quota ${size(quota)}` : `${size(used_bytes)} of ${size(quota)} used`),
     copies && counted(copies, "copy", "copies"),
+    data_shards && (data_shards === 1 ? "whole copies" : `${data_shards} data shards`),
     keep_deleted && `deleted files kept for ${keep_deleted}`,
     expire_after && `files deleted after ${expire_after}`,
     encryption && `encryption ${encryption}`,
@@ -46,6 +47,10 @@ function consequences(effect, changes) {
   return [
     effect.bytes_to_copy && `Repair will copy ${size(effect.bytes_to_copy)}.`,
     effect.bytes_to_delete && `Nodes will delete copies of ${size(effect.bytes_to_delete)}.`,
+    effect.bytes_saved > 0 && `The conversion will save ${size(effect.bytes_saved)}.`,
+    effect.bytes_saved < 0 && `The conversion will take up ${size(-effect.bytes_saved)} more.`,
+    effect.conversion_traffic && `Nodes will exchange about ${size(effect.conversion_traffic)} for it.`,
+    effect.nodes_needed && `Each coded chunk needs ${effect.nodes_needed} nodes, and one more to replace a lost one.`,
     effect.expiring_files && `${counted(effect.expiring_files, "deleted version")} will be gone for good by ${until}.`,
     effect.expiring_current_files && `${counted(effect.expiring_current_files, "file")} will be deleted by ${until}.`,
     changes.expire_after && `From now on, each file is deleted ${changes.expire_after} after its last write.`,
@@ -59,8 +64,8 @@ function consequences(effect, changes) {
 async function confirm(prefix, changes) {
   /** @param {boolean} dry_run */
   const send = (dry_run) => change({ method: "POST", path: ["policies"], body: { ...changes, prefix, dry_run } });
-  const { policy, effect } = await send(true);
-  const sentences = consequences(effect, changes);
+  const { policy, effect, notes = [] } = await send(true);
+  const sentences = [...consequences(effect, changes), ...notes];
   if (policy?.quota && policy.used_bytes > policy.quota)
     sentences.push("The folder is larger than its quota. Its files stay, but it cannot grow.");
   return {
@@ -99,6 +104,12 @@ function edit(policy) {
       ...(policy ? [] : [folder]),
       { name: "quota", label: "Quota", value: quota, hint: "Such as 10 GiB." },
       { name: "copies", label: "Copies", value: old.copies ? String(old.copies) : "" },
+      {
+        name: "data_shards",
+        label: "Data shards",
+        value: old.data_shards ? String(old.data_shards) : "",
+        hint: "2 to 6 store large files in less space, on more nodes. 1 keeps whole copies.",
+      },
       { name: "keep_deleted", label: "Keep deleted files for", value: old.keep_deleted, hint: "Such as 30d or 12h." },
       {
         name: "expire_after",
@@ -117,9 +128,11 @@ function edit(policy) {
     send: (value) => {
       if (!/^([1-9]\d?)?$/.test(value("copies")))
         throw new InvalidInput("The number of copies must be a whole number, such as 3.");
+      if (!/^[1-6]?$/.test(value("data_shards"))) throw new InvalidInput("The number of data shards must be 1 to 6.");
       const wanted = {
         quota: value("quota") === quota ? old.quota : parseSize(value("quota")),
         copies: Number(value("copies")),
+        data_shards: Number(value("data_shards")),
         keep_deleted: value("keep_deleted"),
         expire_after: value("expire_after"),
         encryption: value("encryption"),

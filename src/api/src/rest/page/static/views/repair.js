@@ -16,6 +16,7 @@ const CLASSES = {
   drain: "move off a draining node",
   trim: "surplus copies",
   rebalance: "move to emptier nodes",
+  coding: "convert to or from shards",
   garbage: "deleted files",
 };
 

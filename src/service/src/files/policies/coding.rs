@@ -1,0 +1,81 @@
+//! Checks a policy that asks for shards, and tells its operator what to expect.
+
+use zephyrfs_core::id::FileId;
+use zephyrfs_core::placement::Spread;
+use zephyrfs_core::repair::{CodingObstacle, Layout, NodeLookup as _, can_take_shards};
+use zephyrfs_core::row::{MAX_CODED_CHUNK, Policies};
+
+use crate::base::ServiceError;
+use crate::base::validate::invalid;
+use crate::files::Files;
+
+impl Files {
+    /// Returns the layout that the policies give the large chunks directly below a prefix.
+    pub(super) fn layout_below(&self, prefix: &str, policies: &Policies) -> Layout {
+        let applied = policies.applied_to(&FileId::from(prefix));
+        let copies = applied.copies.unwrap_or(self.base.settings().replication_factor);
+        Layout::new(copies as usize, applied.data_shards.unwrap_or(1))
+    }
+
+    /// Refuses a policy with data shards that no chunk could get.
+    pub(super) fn check_layout(&self, prefix: &str, policies: &Policies) -> Result<(), ServiceError> {
+        let layout = self.layout_below(prefix, policies);
+        let is_own = policies
+            .0
+            .get(prefix)
+            .is_some_and(|row| row.settings.data_shards.is_some());
+        match self.base.coding_rules().check_width(layout) {
+            Err(obstacle) if is_own && layout.is_coded() => {
+                invalid("data_shards", format!("cannot be used: {obstacle}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns what an operator should know about a coded layout in this network.
+    pub(super) async fn notes_about(&self, layout: Layout) -> Result<Vec<String>, ServiceError> {
+        let (nodes, rules) = (
+            self.placement.cached_node_map(None).await?,
+            self.base.coding_rules(),
+        );
+        let topology = &nodes.topology;
+        let spread =
+            Some(topology.best_spread(layout.strength)).filter(|_| self.base.settings().geographic_spread);
+        let check = |layout: Layout, spread: Option<Spread>| -> Result<(), CodingObstacle> {
+            rules.check_width(layout)?;
+            layout.check_nodes(topology, spread, |id, has_space| {
+                has_space && nodes.node(id).is_some_and(can_take_shards)
+            })
+        };
+        let mut notes = Vec::new();
+        if let Err(obstacle) = check(layout, spread) {
+            notes.push(format!("No chunk can be converted yet: {obstacle}."));
+        } else if let Err(CodingObstacle::TooFewNodes { .. }) =
+            check(Layout::new(layout.strength + 1, layout.data), None)
+        {
+            notes.push("There is no spare node. If one is lost, its chunks go back to whole copies, which need their space again.".to_owned());
+        }
+        notes.push(format!(
+            "Coding suits nodes that are always on: a read needs {} of a chunk's {} nodes, instead of any one.",
+            layout.data,
+            layout.nodes()
+        ));
+        notes.push(format!(
+            "Only chunks of {} to {MAX_CODED_CHUNK} are converted, once they are older than `coordinator.gc_grace`.",
+            rules.min_size
+        ));
+        let tolerated = |spread| topology.tolerance(spread).into_iter().skip(1);
+        let (as_copies, as_shards) = (
+            topology.best_spread(layout.strength),
+            topology.best_spread_of_shards(layout.nodes(), layout.data),
+        );
+        for ((level, before), (_, after)) in tolerated(as_copies).zip(tolerated(as_shards)) {
+            if 0 < after && after < before {
+                notes.push(format!(
+                    "Whole copies survive the loss of {before} {level}s, and the shards that of {after}."
+                ));
+            }
+        }
+        Ok(notes)
+    }
+}
