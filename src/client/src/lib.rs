@@ -34,6 +34,8 @@ pub mod proofs;
 mod replicas;
 mod request;
 mod response;
+#[doc(hidden)]
+pub mod shards;
 mod stale;
 mod stall;
 mod stream;

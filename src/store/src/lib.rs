@@ -10,6 +10,7 @@ mod api;
 mod args;
 mod chunk_id;
 mod control;
+mod copy_name;
 mod disk;
 mod disks;
 mod error;

@@ -16,6 +16,8 @@ pub(crate) struct Metrics {
     pub(crate) heartbeats: IntCounter,
     /// Chunks that were damaged, unreadable or missing.
     pub(crate) damaged: IntCounter,
+    /// Chunks that were decoded for clients that know no shards.
+    pub(crate) assembled: IntCounter,
     /// Bytes of chunks by direction.
     bytes: IntCounterVec,
     tasks: IntCounterVec,
@@ -41,7 +43,10 @@ impl Metrics {
         );
         let tasks = Opts::new("store_tasks_total", "Tasks of the coordinator by type and result");
         Ok(Self {
-            chunks: register!(IntGauge::new("store_chunks", "Chunks on usable disks")?),
+            chunks: register!(IntGauge::new(
+                "store_chunks",
+                "Chunks and shards on usable disks"
+            )?),
             used: register!(IntGauge::new("store_used_bytes", "Size of usable chunks")?),
             available: register!(IntGauge::new("store_available_bytes", "Space for new chunks")?),
             disk_up: register!(GaugeVec::new(disk, &["disk"])?),
@@ -52,6 +57,10 @@ impl Metrics {
             damaged: register!(IntCounter::new(
                 "store_damaged_chunks_total",
                 "Chunks that were damaged, unreadable or missing"
+            )?),
+            assembled: register!(IntCounter::new(
+                "store_assembled_chunks_total",
+                "Chunks that were decoded from shards for a client or node that asked for the whole chunk"
             )?),
             bytes: register!(IntCounterVec::new(bytes, &["direction"])?),
             tasks: register!(IntCounterVec::new(tasks, &["type", "result"])?),

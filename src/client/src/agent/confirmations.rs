@@ -27,6 +27,8 @@ type Waiting = (ChunkChange, oneshot::Sender<Result<(), Unconfirmed>>);
 
 enum ChunkChange {
     Stored(wire::HeldChunk),
+    /// What is left after the node has lost a whole copy or a shard.
+    Reduced(wire::HeldChunk),
     /// With the number of the registration during which it was stored.
     Vouched(wire::HeldChunk, u64),
     Removed(String),
@@ -92,6 +94,15 @@ impl Confirmations {
     /// If the copy does not count.
     pub async fn confirm(&self, chunk: wire::HeldChunk) -> Result<(), Unconfirmed> {
         self.report(ChunkChange::Stored(chunk)).await
+    }
+
+    /// Waits until the coordinator has recorded what is left of a chunk, after the node has lost its whole copy or its shard. Like a
+    /// removal, this outdates earlier reports.
+    ///
+    /// # Errors
+    /// If no coordinator answered.
+    pub async fn reduced(&self, left: wire::HeldChunk) -> Result<(), Unconfirmed> {
+        self.report(ChunkChange::Reduced(left)).await
     }
 
     /// Reports a chunk for which a client has a voucher, in case that never commits. Returns a future of the result once the
@@ -165,7 +176,7 @@ async fn answer(
     let mut latest = BTreeMap::new();
     for (change, _) in &batch {
         match change {
-            ChunkChange::Stored(chunk) => {
+            ChunkChange::Stored(chunk) | ChunkChange::Reduced(chunk) => {
                 latest.insert(&chunk.chunk_id, Some(chunk));
             }
             // Otherwise its disk may be gone. The inventory after a registration covers it.
@@ -191,7 +202,10 @@ async fn answer(
     let rejected = if is_empty {
         Ok(BTreeSet::new())
     } else {
-        send(report, links, process).await
+        let is_reduction = batch
+            .iter()
+            .any(|(change, _)| matches!(change, ChunkChange::Reduced(_)));
+        send(report, is_reduction, links, process).await
     };
     if batch.len() > 1 && rejected.as_ref().is_err_and(is_too_large) {
         return Some(batch);
@@ -212,6 +226,7 @@ async fn answer(
 /// Returns the chunks that do not count.
 async fn send(
     report: wire::ReportChunksRequest,
+    is_reduction: bool,
     links: &Links,
     process: Option<&Process>,
 ) -> Result<BTreeSet<String>, Status> {
@@ -226,7 +241,7 @@ async fn send(
             )
             .await,
         );
-        if !removed.is_empty() {
+        if is_reduction || !removed.is_empty() {
             process.note_removal();
         }
     }

@@ -43,6 +43,12 @@ pub trait Storage: Send + Sync + 'static {
     /// If the ids are hashes that begin with the byte `prefix`, parts that the coordinator knows are not sent.
     fn scan(&self, prefix: u8) -> impl Future<Output = Option<Vec<wire::HeldChunk>>> + Send;
 
+    /// Completes the chunks of a part that has to be listed. The size of a chunk may be costly to find out from a shard, so
+    /// [`Self::scan`] may leave it inexact: digests do not cover it.
+    fn complete(&self, chunks: Vec<wire::HeldChunk>) -> impl Future<Output = Vec<wire::HeldChunk>> + Send {
+        ready(chunks)
+    }
+
     /// The coordinator expects another size for this chunk.
     fn on_wrong_size(&self, chunk_id: &str);
 
@@ -245,7 +251,7 @@ async fn scan(
         if !chunks.is_empty() && expected.is_some_and(|expected| digest_of(&chunks).matches(expected)) {
             same_parts.push(part);
         } else {
-            listed.extend(chunks);
+            listed.extend(node.complete(chunks).await);
         }
         // Equal parts fill a page too, because the coordinator expects steady progress.
         if unsent >= page_size || part == u8::MAX {
@@ -262,7 +268,12 @@ async fn scan(
 fn digest_of(chunks: &[wire::HeldChunk]) -> PartDigest {
     let mut digest = PartDigest::EMPTY;
     for chunk in chunks {
-        digest.add(&chunk.chunk_id, &chunk.hash, chunk.size.unsigned_abs());
+        if chunk.shard.is_empty() || !chunk.hash.is_empty() {
+            digest.add(&chunk.chunk_id, &chunk.hash, chunk.size.unsigned_abs());
+        }
+        if !chunk.shard.is_empty() {
+            digest.add_shard(&chunk.chunk_id, &chunk.shard);
+        }
     }
     digest
 }

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use tonic::Status;
 use tonic::transport::Uri;
-use zephyrfs_proto::coordinator::{ChunkOnNode, IssueTicketsRequest};
+use zephyrfs_proto::coordinator::{ChunkOnNode, IssueTicketsRequest, ShardHolder};
 use zephyrfs_proto::task::Source;
 use zephyrfs_tls::{ChunkOperation, Credentials, TlsError};
 
@@ -104,6 +105,52 @@ impl Links {
                 reason: format!("no ticket: {}", error.message()),
             }),
         }
+    }
+
+    /// Returns the nodes with the shards of a chunk, each with the client for it, so that this node can assemble the chunk for a
+    /// caller who has shown it `client_ticket`.
+    ///
+    /// # Errors
+    /// If the coordinator does not permit that, or none answers.
+    #[doc(hidden)]
+    pub async fn shard_readers(
+        &self,
+        chunk_id: &str,
+        own_id: &str,
+        client_ticket: &str,
+    ) -> Result<Vec<(Source, NodeClient)>, Status> {
+        let message = IssueTicketsRequest {
+            operation: "assemble".to_owned(),
+            chunks: vec![ChunkOnNode {
+                chunk_id: chunk_id.to_owned(),
+                node_id: own_id.to_owned(),
+                ..ChunkOnNode::default()
+            }],
+            client_ticket: client_ticket.to_owned(),
+            ..IssueTicketsRequest::default()
+        };
+        let issued = self.coordinators.call(message, |mut client, request| async move {
+            client.issue_tickets(request).await
+        });
+        let issued = self.nodes.timing(Box::pin(issued)).await?;
+        let reader = |(position, holder): (usize, &ShardHolder)| {
+            let client = self.nodes.with_issued(&issued, position);
+            let ShardHolder {
+                node_id,
+                shard,
+                address,
+            } = holder.clone();
+            let source = Source {
+                node_id,
+                address,
+                shard,
+            };
+            Ok((
+                source,
+                client.map_err(|error| Status::internal(error.to_string()))?,
+            ))
+        };
+        issued.shard_holders.iter().enumerate().map(reader).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use zephyrfs_proto::coordinator::{ChunkOnNode, GetFileInfoResponse};
+use zephyrfs_proto::coordinator::{ChunkOnNode, ChunkRecord, GetFileInfoResponse};
 
 use super::node_list::NodeList;
 use super::shortcuts::{FirstChunk, split_access};
@@ -25,15 +25,16 @@ impl Transfer {
         Ok(split_access(self.files.nodes.timing(access).await?))
     }
 
-    /// Returns the nodes that have a chunk now, and their ids.
+    /// Returns the nodes that have a chunk now, and its record.
     pub(super) async fn public_holders(
         &self,
         file_id: &str,
         chunk_id: &str,
-    ) -> Result<(Arc<NodeList>, Vec<String>), ApiError> {
-        let nodes = self.api.public_file(file_id, Some(chunk_id)).await?.nodes;
-        let ids = nodes.iter().map(|node| node.node_id.clone()).collect();
-        Ok((Arc::new(NodeList::new(nodes, self.files.zone.as_deref())), ids))
+    ) -> Result<(Arc<NodeList>, ChunkRecord), ApiError> {
+        let access = self.api.public_file(file_id, Some(chunk_id)).await?;
+        let record = access.file_info.and_then(|file| file.chunks.into_iter().next());
+        let nodes = NodeList::new(access.nodes, self.files.zone.as_deref());
+        Ok((Arc::new(nodes), record.unwrap_or_default()))
     }
 
     /// Returns the client for each place of one chunk. That of a node which has lost the chunk meanwhile has no ticket.

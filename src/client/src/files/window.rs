@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use zephyrfs_runtime::files::descriptor_limit;
 
@@ -39,6 +39,8 @@ pub(super) struct Window {
     chunks: Semaphore,
     bytes: Semaphore,
     size: AtomicU32,
+    /// Held while a chunk is decoded that needs more memory than its share.
+    large_decoding: Mutex<()>,
 }
 
 /// A part of the window.
@@ -56,6 +58,7 @@ impl Window {
             chunks: Semaphore::const_new(width),
             bytes: Semaphore::const_new(FIRST_BYTES as usize),
             size: AtomicU32::new(FIRST_BYTES),
+            large_decoding: Mutex::default(),
         }
     }
 
@@ -65,6 +68,15 @@ impl Window {
             .acquire()
             .await
             .map_err(|_closed| TransferError::Aborted)
+    }
+
+    /// Waits until a chunk may be read from its shards. That happens in memory, whatever its size.
+    pub(super) async fn turn_to_decode(&self, size: u64) -> Option<MutexGuard<'_, ()>> {
+        // Encryption adds a few bytes to a chunk that fits.
+        if size <= u64::from(IN_MEMORY + IN_MEMORY / 8) {
+            return None;
+        }
+        Some(self.large_decoding.lock().await)
     }
 
     /// Waits until the content of a chunk may be transferred.

@@ -3,7 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use reqwest::StatusCode;
+use zephyrfs_coding::Shard;
 
+use crate::shards::ONLY_SHARD;
 use crate::transport::TransportError;
 
 /// Start of the reason of a stall.
@@ -104,6 +106,14 @@ impl NodeError {
                     | StatusCode::GATEWAY_TIMEOUT
             )
         )
+    }
+
+    /// Returns the shard that the node has instead of the whole chunk, if it says so.
+    pub(crate) fn only_shard(&self) -> Option<Shard> {
+        let Self::Refused { reason, .. } = self else {
+            return None;
+        };
+        reason.rsplit_once(ONLY_SHARD)?.1.parse().ok()
     }
 
     /// Returns the time for which the node wants no further request.

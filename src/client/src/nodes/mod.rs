@@ -8,6 +8,7 @@ pub mod forwarding;
 mod joined;
 mod pools;
 mod request;
+mod shards;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -35,6 +36,7 @@ use forwarding::{FORWARD_TO, OpenForwarding, Stored, list_nodes};
 use joined::JoinedNodes;
 use pools::Pools;
 use request::NodeRequest;
+pub use shards::ShardPart;
 
 /// Default of the maximum time without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);

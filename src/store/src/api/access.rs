@@ -208,7 +208,7 @@ impl Gate {
 }
 
 /// Returns the ticket of a request; an empty text if the header has another form.
-fn ticket_in(headers: &HeaderMap) -> Option<&str> {
+pub(super) fn ticket_in(headers: &HeaderMap) -> Option<&str> {
     let text = headers.get(AUTHORIZATION)?.to_str().ok();
     Some(
         text.and_then(|text| text.strip_prefix("Bearer "))

@@ -15,6 +15,7 @@ use zephyrfs_tls::{ChunkOperation, ClientInfo};
 use super::access::Denied;
 use super::chunks::{Opened, whole};
 use super::error::ApiError;
+use super::shards::not_found;
 use super::state::ApiState;
 use crate::chunk_id::ChunkId;
 use crate::node::Confirmation;
@@ -177,24 +178,22 @@ async fn write(state: &ApiState, items: Vec<Permitted>) -> Result<Outcomes, ApiE
 }
 
 async fn read(state: &ApiState, items: Vec<Permitted>) -> Result<Outcomes, ApiError> {
-    let ids = items.iter().map(|one| one.id).collect();
+    let ids = items.iter().map(|one| one.id.into()).collect();
     let opened = state
         .node
         .open_all(ids, |reader| Opened::of(reader, true))
         .await?;
-    let outcomes = items
-        .into_iter()
-        .zip(opened)
-        .map(|(Permitted { at, id, .. }, opened)| {
-            let content = match opened {
-                Ok(Some(Opened::Content(content))) => whole(&state.node, id, content),
-                Ok(Some(Opened::Reader(_))) => Err(too_large()),
-                Ok(None) => Err(ApiError::not_found()),
-                Err(error) => Err(error.into()),
-            };
-            (at, content.map(|content| reply(StatusCode::OK, content)))
-        });
-    Ok(outcomes.collect())
+    let mut outcomes = Outcomes::new();
+    for (Permitted { at, id, .. }, opened) in items.into_iter().zip(opened) {
+        let content = match opened {
+            Ok(Some(Opened::Content(content))) => whole(&state.node, id, content),
+            Ok(Some(Opened::Reader(_))) => Err(too_large()),
+            Ok(None) => Err(not_found(&state.node, id).await),
+            Err(error) => Err(error.into()),
+        };
+        outcomes.push((at, content.map(|content| reply(StatusCode::OK, content))));
+    }
+    Ok(outcomes)
 }
 
 fn too_large() -> ApiError {

@@ -23,6 +23,7 @@ use zephyrfs_runtime::direct::Block;
 
 use super::error::ApiError;
 use super::forwarding::forward;
+use super::shards;
 use super::state::{ApiState, Lane, SMALL_PART};
 use crate::chunk_id::ChunkId;
 use crate::disk::{ChunkReader, PART, RangeReader};
@@ -86,10 +87,14 @@ pub(super) async fn confirm(
 pub(super) async fn head(
     State(state): State<ApiState>,
     Path(id): Path<String>,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let id: ChunkId = id.parse()?;
+    if let Some(shard) = shards::requested(&headers)? {
+        return shards::head(&state.node, id, shard).await;
+    }
     let received = [(RECEIVED_BYTES, state.received(id))];
-    let size = state.node.open(id, |reader| reader.size()).await?;
+    let size = state.node.open(id.into(), |reader| reader.size()).await?;
     let response = size.map(|size| with_length(Body::empty(), size));
     Ok((received, response.ok_or_else(ApiError::not_found)).into_response())
 }
@@ -105,14 +110,19 @@ pub(super) async fn get(
     let range = text(header::RANGE.as_str());
     let is_whole = range.is_none();
     let is_proof = text(CHALLENGE).is_some() || text(header::CACHE_CONTROL.as_str()) == Some("no-cache");
+    if let Some(shard) = shards::requested(&headers)? {
+        return shards::get(&state, (id, shard), &headers, is_proof).await;
+    }
     let open = move |reader: ChunkReader| {
         if is_proof && let Err(error) = reader.forget_cached() {
             return Opened::Content(Err(error));
         }
         Opened::of(reader, is_whole)
     };
-    let opened = state.node.open(id, open).await?;
-    let reader = match opened.ok_or_else(ApiError::not_found)? {
+    let Some(opened) = state.node.open(id.into(), open).await? else {
+        return shards::assemble(&state.node, id, &headers, is_proof).await;
+    };
+    let reader = match opened {
         Opened::Reader(reader) => reader,
         Opened::Content(content) => {
             let content = whole(&state.node, id, content)?;
@@ -174,7 +184,7 @@ pub(super) fn whole(node: &Node, id: ChunkId, content: io::Result<Block>) -> Res
     Ok(Bytes::from_owner(content))
 }
 
-fn unreadable(node: &Node, id: ChunkId, error: &io::Error) -> ApiError {
+pub(super) fn unreadable(node: &Node, id: ChunkId, error: &io::Error) -> ApiError {
     node.suspect(id);
     ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error)
 }
@@ -366,7 +376,7 @@ pub(super) fn stream<R: Parts>(
     })
 }
 
-fn with_length(body: Body, length: u64) -> Response {
+pub(super) fn with_length(body: Body, length: u64) -> Response {
     let headers = [
         (
             header::CONTENT_TYPE,

@@ -70,13 +70,18 @@ impl From<ChunkError> for ApiError {
             ChunkError::Disk(DiskError::WrongContent { .. }) | ChunkError::Incomplete(_) => {
                 StatusCode::BAD_REQUEST
             }
-            ChunkError::Rejected | ChunkError::Needed { .. } | ChunkError::Expired | ChunkError::LastCopy => {
-                StatusCode::CONFLICT
-            }
+            ChunkError::NoSource(_) => StatusCode::NOT_FOUND,
+            ChunkError::NoShard
+            | ChunkError::Rejected
+            | ChunkError::Needed { .. }
+            | ChunkError::Expired
+            | ChunkError::LastCopy => StatusCode::CONFLICT,
             ChunkError::Unrecorded(_)
             | ChunkError::Unanswered(_)
             | ChunkError::Disk(DiskError::NotReady | DiskError::Hung) => StatusCode::SERVICE_UNAVAILABLE,
-            ChunkError::Disk(_) | ChunkError::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            ChunkError::Disk(_) | ChunkError::Coding(_) | ChunkError::Panicked(_) => {
+                StatusCode::INTERNAL_SERVER_ERROR
+            }
         };
         if status == StatusCode::INTERNAL_SERVER_ERROR && matches!(error, ChunkError::Disk(_)) {
             tracing::error!(%error, "A disk failed");

@@ -101,7 +101,10 @@ pub(super) fn forward(state: &ApiState, id: ChunkId, request: &HeaderMap) -> Opt
 async fn send(state: &ApiState, id: ChunkId, target: &str) -> Result<(), ForwardError> {
     let node = &state.node;
     let (client, address) = Box::pin(reach(node, id, target)).await?;
-    let reader = node.open(id, |reader| reader).await?.ok_or(ForwardError::Gone)?;
+    let reader = node
+        .open(id.into(), |reader| reader)
+        .await?
+        .ok_or(ForwardError::Gone)?;
     let size = reader.size();
     let content = stream(Arc::clone(node), id, reader, state.lane(Some(size), PART));
     let content = node.traffic().forward(content).map_err(ChunkError::from)?;

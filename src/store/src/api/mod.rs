@@ -6,6 +6,7 @@ mod chunks;
 mod completion;
 mod error;
 mod forwarding;
+mod shards;
 mod state;
 mod trees;
 

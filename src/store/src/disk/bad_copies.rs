@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
 
-use crate::chunk_id::ChunkId;
+use crate::copy_name::CopyName;
 
 /// A disk with this many unreadable chunks has failed.
 const MAX_UNREADABLE: usize = 10_000;
@@ -36,9 +36,9 @@ pub(super) struct BadCopies {
 #[derive(Debug, Default)]
 struct State {
     /// Bad copies that are still in place.
-    unreadable: BTreeMap<ChunkId, Cause>,
+    unreadable: BTreeMap<CopyName, Cause>,
     /// Damaged chunks that were moved away. A file that is put in their place counts only once it was read.
-    moved: BTreeSet<ChunkId>,
+    moved: BTreeSet<CopyName>,
     /// Prefixes whose chunks could not be listed.
     unlisted: BTreeSet<u8>,
     /// Prefixes that have lost chunks to damage or to another program. These chunks may be put back.
@@ -52,7 +52,7 @@ impl State {
         !self.unlisted.is_empty() || self.unreadable.values().any(|cause| *cause == Cause::Forbidden)
     }
 
-    fn unreadable_where(&self, is_selected: impl Fn(ChunkId, Cause) -> bool) -> Vec<ChunkId> {
+    fn unreadable_where(&self, is_selected: impl Fn(CopyName, Cause) -> bool) -> Vec<CopyName> {
         self.unreadable
             .iter()
             .filter(|(id, cause)| is_selected(**id, **cause))
@@ -63,7 +63,7 @@ impl State {
 
 impl BadCopies {
     /// Returns true if the copy is in place, and the last attempt to read it failed.
-    pub(super) fn is_unreadable(&self, id: ChunkId) -> bool {
+    pub(super) fn is_unreadable(&self, id: CopyName) -> bool {
         self.state.lock().unreadable.contains_key(&id)
     }
 
@@ -78,7 +78,7 @@ impl BadCopies {
     }
 
     /// Stops counting a copy that stays in place. Returns true if it is the first hidden chunk.
-    pub(super) fn note_unreadable(&self, id: ChunkId, cause: Cause) -> bool {
+    pub(super) fn note_unreadable(&self, id: CopyName, cause: Cause) -> bool {
         let mut state = self.state.lock();
         let is_first_hidden = cause == Cause::Forbidden && !state.has_hidden_chunks();
         if state.unreadable.len() < MAX_UNREADABLE {
@@ -91,19 +91,19 @@ impl BadCopies {
     }
 
     /// Records that an unreadable copy was read completely, or is gone.
-    pub(super) fn note_readable(&self, id: ChunkId) {
+    pub(super) fn note_readable(&self, id: CopyName) {
         self.state.lock().unreadable.remove(&id);
     }
 
     /// Records that the node has written a good copy.
-    pub(super) fn note_replaced(&self, id: ChunkId) {
+    pub(super) fn note_replaced(&self, id: CopyName) {
         let mut state = self.state.lock();
         state.unreadable.remove(&id);
         state.moved.remove(&id);
     }
 
     /// Records that a damaged copy was moved away.
-    pub(super) fn note_moved(&self, id: ChunkId) {
+    pub(super) fn note_moved(&self, id: CopyName) {
         let mut state = self.state.lock();
         state.unreadable.remove(&id);
         state.changed.insert(id.prefix());
@@ -114,7 +114,7 @@ impl BadCopies {
 
     /// Records that a listing has found a file, and returns true if it may count. One in the place of a moved copy becomes
     /// unreadable: it may be the damaged file, which an operator has put back.
-    pub(super) fn admit_listed(&self, id: ChunkId) -> bool {
+    pub(super) fn admit_listed(&self, id: CopyName) -> bool {
         let mut state = self.state.lock();
         if state.unreadable.contains_key(&id) {
             return false;
@@ -149,22 +149,22 @@ impl BadCopies {
         self.state.lock().changed.clone()
     }
 
-    pub(super) fn unreadable(&self) -> BTreeMap<ChunkId, Cause> {
+    pub(super) fn unreadable(&self) -> BTreeMap<CopyName, Cause> {
         self.state.lock().unreadable.clone()
     }
 
-    pub(super) fn unreadable_in(&self, prefix: u8) -> Vec<ChunkId> {
+    pub(super) fn unreadable_in(&self, prefix: u8) -> Vec<CopyName> {
         self.state.lock().unreadable_where(|id, _| id.prefix() == prefix)
     }
 
-    pub(super) fn forbidden(&self) -> Vec<ChunkId> {
+    pub(super) fn forbidden(&self) -> Vec<CopyName> {
         self.state
             .lock()
             .unreadable_where(|_, cause| cause == Cause::Forbidden)
     }
 
     /// Counts a check of the disk, and returns the chunks of which it should try one. The pauses between attempts grow.
-    pub(super) fn count_check(&self) -> Vec<ChunkId> {
+    pub(super) fn count_check(&self) -> Vec<CopyName> {
         let mut state = self.state.lock();
         state.checks += 1;
         let checks = state.checks;
@@ -185,14 +185,14 @@ impl BadCopies {
     }
 
     /// Returns the chunks that must not count after a restart until they were read.
-    pub(super) fn to_save(&self) -> Vec<ChunkId> {
+    pub(super) fn to_save(&self) -> Vec<CopyName> {
         let state = self.state.lock();
         state.unreadable.keys().chain(&state.moved).copied().collect()
     }
 
     /// Replaces the unreadable chunks with those that a newly attached disk has saved. They alone never fail the disk, because
     /// only a usable disk tries them again.
-    pub(super) fn restore(&self, saved: Vec<ChunkId>) {
+    pub(super) fn restore(&self, saved: Vec<CopyName>) {
         self.state.lock().unreadable = saved
             .into_iter()
             .take(MAX_UNREADABLE - 1)
@@ -203,12 +203,12 @@ impl BadCopies {
 
 #[cfg(test)]
 mod tests {
-    use super::{BadCopies, Cause, ChunkId, MAX_MOVED, MAX_UNREADABLE};
+    use super::{BadCopies, Cause, CopyName, MAX_MOVED, MAX_UNREADABLE};
 
     const FAILED: Cause = Cause::Failed { revision: Some(1) };
 
     /// Returns ids in ascending order, all with the prefix 0.
-    fn id(number: usize) -> ChunkId {
+    fn id(number: usize) -> CopyName {
         format!("{number:064x}").parse().unwrap()
     }
 

@@ -17,6 +17,9 @@ const MAX_SIZE: u64 = 64 << 10;
 /// Format of the directories. Older programs must not change newer ones.
 const FORMAT: u32 = 1;
 
+/// Format of a disk that has had a shard. Older programs would overlook it.
+const FORMAT_WITH_SHARDS: u32 = 2;
+
 /// Identity of a disk and its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
@@ -49,6 +52,19 @@ impl Identity {
         }
     }
 
+    /// Returns true if the disk has the format for shards.
+    pub(super) const fn allows_shards(&self) -> bool {
+        self.format == FORMAT_WITH_SHARDS
+    }
+
+    /// Returns the identity with that format.
+    pub(super) fn with_shards(self) -> Self {
+        Self {
+            format: FORMAT_WITH_SHARDS,
+            ..self
+        }
+    }
+
     /// Reads the identity of a disk; `None` if it has none yet.
     pub(crate) fn read(files: &dyn FileSystem, root: &Path) -> Result<Option<Self>, DiskError> {
         let path = root.join(FILE);
@@ -68,7 +84,7 @@ impl Identity {
                 reason: error.to_string(),
             }
         })?;
-        if identity.format != FORMAT {
+        if ![FORMAT, FORMAT_WITH_SHARDS].contains(&identity.format) {
             return Err(DiskError::Format {
                 path,
                 found: identity.format,

@@ -8,7 +8,7 @@ use zephyrfs_runtime::shared_syncs::SharedSync;
 
 use super::error::DiskError;
 use super::file_system::{FileSystem, OpenFile};
-use crate::chunk_id::ChunkId;
+use crate::copy_name::CopyName;
 
 /// Directory of temporary files. It exists only on the disk, so writes fail once the disk is unmounted.
 pub(super) const INCOMING: &str = "incoming";
@@ -55,11 +55,14 @@ impl Incoming {
         &*self.file
     }
 
-    /// Makes the content durable if it is that of this chunk.
-    pub(crate) fn complete(&self, id: ChunkId, shared: &SharedSync) -> Result<(), DiskError> {
+    /// Makes the content durable if it is that of this chunk. A shard has no hash to compare with: the node has made it itself.
+    pub(crate) fn complete(&self, id: CopyName, shared: &SharedSync) -> Result<(), DiskError> {
         let found = self.hasher.finalize();
-        if !id.is_hash(&found) {
-            return Err(DiskError::WrongContent { chunk: id, found });
+        if id.shard.is_none() && !id.chunk.is_hash(&found) {
+            return Err(DiskError::WrongContent {
+                chunk: id.chunk,
+                found,
+            });
         }
         shared
             .or_own(|| self.file.sync())

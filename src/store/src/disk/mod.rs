@@ -1,6 +1,6 @@
 //! Directories with chunks, one for each disk.
 //!
-//! A chunk is the file `chunks/XX/ID`, where `XX` are the first digits of its id. It is written to `incoming` first, synced and
+//! A chunk is the file `chunks/XX/ID`, where `XX` are the first digits of its id. A shard is `ID.DATA-INDEX` there. Each is written to `incoming` first, synced and
 //! renamed, so a file below `chunks` is complete. `store.json` identifies the node and the disk.
 
 mod bad_copies;

@@ -3,20 +3,24 @@
 use std::io;
 use std::ops::Range;
 
-use blake3::Hasher;
+use blake3::{Hash, Hasher};
 use zephyrfs_client::proofs::{Mismatch, ProofCheck, ProvenRange};
+use zephyrfs_coding::Trailer;
 use zephyrfs_runtime::direct::Block;
 
 use super::file_system::OpenFile;
-use crate::chunk_id::ChunkId;
+use crate::copy_name::CopyName;
 
 /// Maximum length of the parts, in bytes.
 pub(crate) const PART: usize = 256 << 10;
 
-/// An open chunk. Reads it from start to end, and returns the last part only if the content is undamaged.
+/// An open chunk or shard. Reads it from start to end, and returns the last part only if the content is undamaged.
 #[derive(Debug)]
 pub(crate) struct ChunkReader {
-    id: ChunkId,
+    /// The id of a whole chunk, or the checksum of a shard.
+    expected: Hash,
+    /// The end of a shard's file. It is not part of the content.
+    trailer: Option<Trailer>,
     file: Box<dyn OpenFile>,
     /// Boxed, because it has two kilobytes and moves between threads.
     hasher: Box<Hasher>,
@@ -25,19 +29,45 @@ pub(crate) struct ChunkReader {
 }
 
 impl ChunkReader {
-    pub(super) fn new(id: ChunkId, file: Box<dyn OpenFile>) -> io::Result<Self> {
-        let size = file.size()?;
-        Ok(Self {
-            id,
+    pub(super) fn new(id: CopyName, file: Box<dyn OpenFile>) -> io::Result<Self> {
+        let mut reader = Self {
+            expected: id.chunk.hash(),
+            trailer: None,
+            size: file.size()?,
             file,
             hasher: Box::default(),
-            size,
             position: 0,
-        })
+        };
+        if let Some(shard) = id.shard {
+            reader.size = reader
+                .size
+                .checked_sub(Trailer::LENGTH as u64)
+                .ok_or_else(|| damaged(Mismatch))?;
+            let mut bytes = [0; Trailer::LENGTH];
+            reader.file.read_exact_at(&mut bytes, reader.size)?;
+            let trailer = Trailer::from_bytes(&bytes);
+            if shard.length(trailer.chunk_size) != reader.size {
+                return Err(damaged(Mismatch));
+            }
+            *reader.hasher = Trailer::hasher(id.chunk.hash(), trailer.chunk_size, shard);
+            (reader.expected, reader.trailer) = (trailer.checksum, Some(trailer));
+        }
+        Ok(reader)
     }
 
+    /// Returns the size of the content.
     pub(crate) const fn size(&self) -> u64 {
         self.size
+    }
+
+    /// Returns the size of the whole chunk.
+    pub(crate) fn chunk_size(&self) -> u64 {
+        self.trailer.map_or(self.size, |trailer| trailer.chunk_size)
+    }
+
+    /// Returns what follows the content in the file.
+    pub(crate) fn trailer(&self) -> Vec<u8> {
+        self.trailer.map(Trailer::to_bytes).unwrap_or_default()
     }
 
     /// Makes the reads come from the disk. Small chunks and the ends of large ones may otherwise be good only in the page cache.
@@ -53,7 +83,7 @@ impl ChunkReader {
         read_part(&*self.file, self.position..self.size, part)?;
         self.hasher.update(part);
         self.position += part.len() as u64;
-        if self.position == self.size && !self.id.is_hash(&self.hasher.finalize()) {
+        if self.position == self.size && self.hasher.finalize() != self.expected {
             return Err(damaged(Mismatch));
         }
         Ok(())
@@ -88,7 +118,7 @@ impl ChunkReader {
 
     /// Reads only these leaves, and checks each of them against their proof.
     pub(crate) fn leaves(self, range: &ProvenRange, proof: &[u8]) -> io::Result<RangeReader> {
-        let mut check = ProofCheck::new(range.clone(), self.id.hash());
+        let mut check = ProofCheck::new(range.clone(), self.expected);
         check.accept(proof).map_err(damaged)?;
         Ok(RangeReader {
             file: self.file,

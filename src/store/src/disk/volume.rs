@@ -2,6 +2,7 @@
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -31,6 +32,8 @@ pub(crate) struct Volume {
     pub(super) random: Random,
     /// Never locked during I/O.
     state: Mutex<State>,
+    /// Held while the identity is read and written again.
+    changing_identity: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -44,6 +47,8 @@ struct State {
     failed_prefix: Option<u8>,
     /// The last such probe could be written, but not read.
     fails_reads: bool,
+    /// A disk here has had shards since the process started.
+    may_have_shards: bool,
     /// The last known disk; `None` until the coordinator was asked for it.
     former: Option<Mount>,
 }
@@ -56,6 +61,8 @@ struct Attached {
     lock: Box<dyn Lock>,
     /// Lock of the directory of chunks, once that exists.
     chunks_lock: Mutex<Option<Box<dyn Lock>>>,
+    /// Its format for shards is durable.
+    allows_shards: AtomicBool,
 }
 
 impl Volume {
@@ -65,6 +72,7 @@ impl Volume {
             root,
             random,
             state: Mutex::default(),
+            changing_identity: Mutex::default(),
         }
     }
 
@@ -89,12 +97,40 @@ impl Volume {
 
     /// Records the cluster that the node registered in.
     pub(crate) fn set_cluster(&self, cluster_id: &str) -> Result<(), DiskError> {
+        let _changing = self.changing_identity.lock();
         match Identity::read(&*self.files, &self.root)? {
             Some(found) if found.cluster_id != cluster_id && self.is_present() => {
                 found.in_cluster(cluster_id).write(&self.files, &self.root)
             }
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Raises the format of the disk, before its first shard gets its name.
+    pub(super) fn allow_shards(&self) -> Result<(), DiskError> {
+        let disk = self.attached().ok_or_else(|| self.missing())?;
+        if disk.allows_shards.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let _changing = self.changing_identity.lock();
+        let found = Identity::read(&*self.files, &self.root)?.filter(|_| disk.lock.is_in_place());
+        found
+            .ok_or_else(|| self.missing())?
+            .with_shards()
+            .write(&self.files, &self.root)?;
+        disk.allows_shards.store(true, Ordering::Relaxed);
+        self.note_shards();
+        Ok(())
+    }
+
+    /// Records that the disk has shards. Its format may not say so, if an operator has deleted its identity.
+    pub(super) fn note_shards(&self) {
+        self.state().may_have_shards = true;
+    }
+
+    /// Returns false if it is pointless to look for shards.
+    pub(crate) fn may_have_shards(&self) -> bool {
+        self.state().may_have_shards
     }
 
     /// Reads the file [`SEEN`]; `None` if it is missing, damaged or about another cluster.
@@ -167,6 +203,7 @@ impl Volume {
         }
         state.is_prepared &= !is_other;
         state.was_attached = true;
+        state.may_have_shards |= disk.identity.allows_shards();
         state.attached = Some(disk);
         Ok(is_other)
     }
@@ -271,6 +308,7 @@ impl Volume {
         }
         Ok(Attached {
             mount: Mount::new(level, &identity.disk_id),
+            allows_shards: identity.allows_shards().into(),
             identity,
             lock,
             chunks_lock: Mutex::default(),

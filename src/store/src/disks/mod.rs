@@ -2,7 +2,7 @@
 
 mod deadlines;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -20,6 +20,7 @@ use zephyrfs_runtime::panics::Panicked;
 use zephyrfs_runtime::shared_syncs::{Batches, NewFile, SharedSync, Syncs, finish_alone};
 
 use crate::chunk_id::ChunkId;
+use crate::copy_name::CopyName;
 use crate::disk::{
     ChunkReader, Directory, DiskError, FileSystem, Finding, Incoming, Mounts, PART, StoredChunk, TICK,
 };
@@ -56,7 +57,7 @@ pub(crate) struct NewChunk {
 /// A new chunk, and the rest of its content.
 #[derive(Debug)]
 pub(crate) struct ReceivedChunk {
-    pub(crate) id: ChunkId,
+    pub(crate) id: CopyName,
     pub(crate) chunk: NewChunk,
     pub(crate) rest: Vec<Bytes>,
 }
@@ -242,7 +243,12 @@ impl Disks {
     }
 
     /// Begins a chunk of this size, or of unknown size, on a disk with space. A chunk that exists is replaced.
-    pub(crate) fn begin(self: &Arc<Self>, id: ChunkId, size: Option<u64>) -> Result<NewChunk, DiskError> {
+    pub(crate) fn begin(
+        self: &Arc<Self>,
+        id: impl Into<CopyName>,
+        size: Option<u64>,
+    ) -> Result<NewChunk, DiskError> {
+        let id = id.into();
         let size = size.unwrap_or_default();
         self.begin_among(id, size, false).or_else(|error| {
             if self.directories.iter().any(|any| is_last_resort(any)) {
@@ -255,7 +261,7 @@ impl Disks {
 
     fn begin_among(
         self: &Arc<Self>,
-        id: ChunkId,
+        id: CopyName,
         size: u64,
         includes_last_resort: bool,
     ) -> Result<NewChunk, DiskError> {
@@ -312,7 +318,8 @@ impl Disks {
     }
 
     /// Opens a chunk; `None` if no disk has it. Disks that cannot be used are the last resort: the content is checked anyway.
-    pub(crate) fn read(&self, id: ChunkId) -> Result<Option<ChunkReader>, DiskError> {
+    pub(crate) fn read(&self, id: impl Into<CopyName>) -> Result<Option<ChunkReader>, DiskError> {
+        let id = id.into();
         let mut directories: Vec<_> = self.directories.iter().collect();
         directories.sort_by_cached_key(|directory| {
             (
@@ -332,8 +339,29 @@ impl Disks {
         failure.map_or(Ok(None), Err)
     }
 
+    /// Returns false if no disk has ever had a shard.
+    pub(crate) fn may_have_shards(&self) -> bool {
+        self.directories
+            .iter()
+            .any(|directory| directory.volume.may_have_shards())
+    }
+
+    /// Returns the shards of a chunk that any disk has, in their order.
+    pub(crate) fn shards_of(&self, chunk: ChunkId) -> Result<BTreeSet<CopyName>, DiskError> {
+        let mut shards = BTreeSet::new();
+        for directory in &self.directories {
+            match directory.shards_of(chunk) {
+                Ok(found) => shards.extend(found),
+                Err(error) if error.is_inconclusive() && directory.is_usable() => return Err(error),
+                Err(error) => tracing::debug!(%error, "Cannot look for shards on a disk"),
+            }
+        }
+        Ok(shards)
+    }
+
     /// Reads each copy of a chunk, and keeps one good copy. There may be several if a disk was away for a while.
-    pub(crate) fn verify(&self, id: ChunkId) -> Result<Vec<Finding>, DiskError> {
+    pub(crate) fn verify(&self, id: impl Into<CopyName>) -> Result<Vec<Finding>, DiskError> {
+        let id = id.into();
         let (mut findings, mut kept) = (Vec::new(), None);
         let check_time = self.guard();
         for directory in self
@@ -363,14 +391,16 @@ impl Disks {
     }
 
     /// Makes an existing chunk durable. The process that wrote it may have been killed before it did.
-    pub(crate) fn sync(&self, id: ChunkId) -> Result<(), DiskError> {
+    pub(crate) fn sync(&self, id: impl Into<CopyName>) -> Result<(), DiskError> {
+        let id = id.into();
         self.current()
             .filter(|directory| directory.size_of(id).is_some())
             .try_for_each(|directory| directory.sync_name(id, &SharedSync::default()))
     }
 
     /// Deletes all copies of a chunk that count. Returns false if there is none.
-    pub(crate) fn delete(&self, id: ChunkId) -> Result<bool, DiskError> {
+    pub(crate) fn delete(&self, id: impl Into<CopyName>) -> Result<bool, DiskError> {
+        let id = id.into();
         let check_time = self.guard();
         self.current().try_fold(false, |any, directory| {
             check_time()?;
@@ -379,11 +409,17 @@ impl Disks {
     }
 
     /// Stores a deleted chunk again, from its open file.
-    pub(crate) fn put_back(self: &Arc<Self>, id: ChunkId, mut deleted: ChunkReader) -> Result<(), DiskError> {
+    pub(crate) fn put_back(
+        self: &Arc<Self>,
+        id: impl Into<CopyName>,
+        mut deleted: ChunkReader,
+    ) -> Result<(), DiskError> {
+        let id = id.into();
         let (mut chunk, mut part) = (self.begin(id, Some(deleted.size()))?, Block::new(PART));
         loop {
             deleted.read(&mut part).map_err(chunk.directory.volume.error())?;
             if part.is_empty() {
+                chunk.write(&deleted.trailer())?;
                 return chunk.finish(id).map(drop);
             }
             chunk.write(&part)?;
@@ -487,12 +523,13 @@ impl NewChunk {
     }
 
     /// Stores the chunk durably, and returns its size.
-    pub(crate) fn finish(self, id: ChunkId) -> Result<u64, DiskError> {
+    pub(crate) fn finish(self, id: impl Into<CopyName>) -> Result<u64, DiskError> {
+        let id = id.into();
         let none = SharedSync::default();
         self.place(id, &none)?.finish(&none)
     }
 
-    fn place(self, id: ChunkId, shared: &SharedSync) -> Result<PlacedChunk, DiskError> {
+    fn place(self, id: CopyName, shared: &SharedSync) -> Result<PlacedChunk, DiskError> {
         let Self {
             directory,
             incoming,
@@ -510,7 +547,7 @@ impl NewChunk {
 /// A chunk whose name is not durable yet.
 struct PlacedChunk {
     directory: Arc<Directory>,
-    id: ChunkId,
+    id: CopyName,
     size: u64,
 }
 

@@ -227,6 +227,7 @@ impl Member {
         capabilities.extend(offer.mounts.capabilities());
         capabilities.insert(capability::REGISTRATION.to_owned(), offer.number.to_string());
         capabilities.insert(capability::VERIFIES.to_owned(), "1".to_owned());
+        capabilities.insert(capability::SHARDS.to_owned(), "1".to_owned());
         capabilities.insert(
             capability::INCARNATION.to_owned(),
             node.process.incarnation().to_string(),

@@ -2,8 +2,12 @@
 
 mod accounting;
 mod challenges;
+mod holding;
 mod membership;
 mod reserve;
+mod shard_checks;
+mod shard_sources;
+mod shards;
 mod system;
 mod tasks;
 mod upkeep;
@@ -24,6 +28,7 @@ use tokio::sync::{Mutex, MutexGuard, Notify, watch};
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 use zephyrfs_client::agent::{Confirmations, Links, Process, SharedLinks, Storage, Unconfirmed};
+use zephyrfs_coding::{CodingError, Shard, strength};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::Source;
 use zephyrfs_runtime::direct::Block;
@@ -32,14 +37,17 @@ use zephyrfs_tls::TicketKey;
 
 use crate::Limits;
 use crate::chunk_id::ChunkId;
-use crate::disk::{ChunkReader, DiskError, Finding};
+use crate::copy_name::CopyName;
+use crate::disk::{ChunkReader, DiskError};
 use crate::disks::{Disks, NewChunk, ReceivedChunk};
 use crate::metrics::Metrics;
 use crate::traffic::{OutOfTraffic, Traffic};
 
 pub(crate) use accounting::{account, close_account};
 pub(crate) use challenges::MAX_DOWNLOADED;
+use holding::{Holding, names_of, with_exact_sizes};
 pub(crate) use membership::{News, Profile, Registration, announce_stop, take_part};
+pub(crate) use shard_sources::read_checked;
 pub(crate) use upkeep::keep_up;
 pub(crate) use vouchers::Confirmation;
 
@@ -61,6 +69,10 @@ pub(crate) struct Node {
     /// Signs vouchers. Without one, the node reports each chunk at once.
     voucher_key: Option<TicketKey>,
     locks: ChunkLocks,
+    /// Memory for the chunks that tasks code or decode.
+    coding_memory: shard_sources::Memory,
+    /// The same for clients, so that slow ones cannot hold up repair.
+    assembly_memory: shard_sources::Memory,
     metrics: Metrics,
     traffic: Arc<Traffic>,
     restored_traffic: accounting::Restored,
@@ -117,6 +129,15 @@ pub(crate) enum ChunkError {
     /// The task is too old.
     #[error("the task has expired")]
     Expired,
+    /// The node has not, or no longer, the shard that it is to keep.
+    #[error("the shard beside the whole copy is missing or damaged")]
+    NoShard,
+    /// The chunk cannot be obtained, or has no shards.
+    #[error("no node could provide the chunk: {0}")]
+    NoSource(String),
+    /// A bug in the use of the coder.
+    #[error(transparent)]
+    Coding(#[from] CodingError),
     /// A bug.
     #[error(transparent)]
     Panicked(#[from] Panicked),
@@ -140,6 +161,8 @@ impl Node {
             voucher_key: vouchers::new_key(&disks.random),
             confirmations,
             locks: ChunkLocks::default(),
+            coding_memory: shard_sources::Memory::default(),
+            assembly_memory: shard_sources::Memory::default(),
             traffic: Traffic::new(limits),
             restored_traffic: accounting::Restored::default(),
             lookups: reserve::Lookups::default(),
@@ -230,7 +253,7 @@ impl Node {
                 rest = block.fill(rest);
             }
         }
-        self.complete(id, size, chunk, Bytes::from_owner(block), confirmation)
+        self.finish_chunk(id, size, chunk, Bytes::from_owner(block), confirmation)
             .await
     }
 
@@ -245,13 +268,13 @@ impl Node {
         });
         let begun = begun.await?.into_iter();
         let completing = begun.map(|(chunk, (id, content, confirmation))| async move {
-            self.complete(id, None, Partial(Some(chunk?)), content, confirmation)
+            self.finish_chunk(id, None, Partial(Some(chunk?)), content, confirmation)
                 .await
         });
         Ok(join_all(completing).await)
     }
 
-    async fn complete(
+    async fn finish_chunk(
         &self,
         id: ChunkId,
         size: Option<u64>,
@@ -267,7 +290,7 @@ impl Node {
             None => self.on_disks(move |disks| disks.begin(id, size)).await??,
         };
         let finishing = self.disks.finish(ReceivedChunk {
-            id,
+            id: id.into(),
             chunk,
             rest: vec![rest],
         });
@@ -278,14 +301,14 @@ impl Node {
         {
             return Ok(Some(voucher));
         }
-        self.report(id, size).await.map(|()| None)
+        self.report(Holding::whole(id, size)).await.map(|()| None)
     }
 
     /// Opens a chunk, and passes it to `begin` on the same thread; `None` if the node does not have it. The coordinator learns if
     /// it should have.
     pub(crate) async fn open<T: Send + 'static>(
         &self,
-        id: ChunkId,
+        id: CopyName,
         begin: impl Fn(ChunkReader) -> T + Send + 'static,
     ) -> Result<Option<T>, ChunkError> {
         self.open_all(vec![id], begin).await?.pop().ok_or(Panicked)?
@@ -294,13 +317,14 @@ impl Node {
     /// Like [`Self::open`], with one change of threads for all chunks.
     pub(crate) async fn open_all<T: Send + 'static>(
         &self,
-        ids: Vec<ChunkId>,
+        ids: Vec<CopyName>,
         begin: impl Fn(ChunkReader) -> T + Send + 'static,
     ) -> Result<Vec<Result<Option<T>, ChunkError>>, ChunkError> {
         let opening = self.on_disks(move |disks| {
-            let open = |id: ChunkId| {
+            let open = |id: CopyName| {
                 // An empty file is never read, so its hash is checked here.
-                let is_plausible = |reader: &ChunkReader| reader.size() > 0 || id.is_hash(&blake3::hash(b""));
+                let is_plausible =
+                    |reader: &ChunkReader| reader.size() > 0 || id.chunk.is_hash(&blake3::hash(b""));
                 (
                     id,
                     disks.read(id).map(|found| found.filter(is_plausible).map(&begin)),
@@ -316,7 +340,7 @@ impl Node {
                 .iter()
                 .any(|directory| directory.is_unreadable(id));
             if was_unreadable || !matches!(opened, Ok(Some(_))) {
-                self.suspect(id);
+                self.suspect(id.chunk);
             }
             Ok(opened?)
         });
@@ -329,43 +353,73 @@ impl Node {
             .send_if_modified(|suspects| suspects.len() < MAX_SUSPECTS && suspects.insert(id));
     }
 
-    /// Deletes a chunk for the coordinator, unless the copies on `others` vanish with it. After `deadline`, the coordinator may
-    /// have changed its mind.
-    async fn delete(&self, id: ChunkId, others: &[Source], deadline: Instant) -> Result<(), ChunkError> {
+    /// Deletes a chunk for the coordinator, unless the copies on `others` vanish with it. With `kept`, it deletes all files but that
+    /// shard, which must be good. After `deadline`, the coordinator may have changed its mind.
+    async fn delete(
+        &self,
+        id: ChunkId,
+        kept: Option<Shard>,
+        others: &[Source],
+        deadline: Instant,
+    ) -> Result<(), ChunkError> {
         let _permit = self.process.permit_deletion().await;
         let _lock = self.locks.lock(id).await;
+        let left = match kept {
+            Some(shard) => Some(self.secure_shard(id, shard).await?),
+            None => None,
+        };
         if Instant::now() >= deadline {
             return Err(ChunkError::Expired);
         }
         let check_time = self.disks.guard();
-        // An open file keeps its content. One that cannot be opened is no good copy.
-        let deleted = self.on_disks(move |disks| {
-            let kept = disks.read(id).ok().flatten();
-            check_time()?;
-            disks.delete(id).map(|is_deleted| kept.filter(|_| is_deleted))
+        let deleting = self.on_disks(move |disks| {
+            let mut deleted = Vec::new();
+            for name in names_of(disks, id)?
+                .into_iter()
+                .filter(|name| kept.is_none() || name.shard != kept)
+            {
+                // An open file keeps its content. One that cannot be opened is no good copy.
+                let file = disks.read(name).ok().flatten();
+                check_time()?;
+                if disks.delete(name)? {
+                    deleted.extend(file.map(|file| (name, file)));
+                }
+            }
+            Ok::<_, DiskError>(deleted)
         });
-        if let Some(kept) = deleted.await??
-            && self.are_gone(id, others).await
-        {
-            self.on_disks(move |disks| disks.put_back(id, kept)).await??;
+        let deleted = deleting.await??;
+        if !deleted.is_empty() && self.are_gone(id, kept, others).await {
+            let put_back = |disks: &Arc<Disks>| {
+                deleted
+                    .into_iter()
+                    .try_for_each(|(name, file)| disks.put_back(name, file))
+            };
+            self.on_disks(put_back).await??;
             self.needs_inventory.notify_one();
             let nodes: Vec<_> = others.iter().map(|other| &other.node_id).collect();
             tracing::error!(chunk_id = %id, ?nodes, "Other copies vanished when a chunk was deleted here, so it was put back; check the disks of these nodes, and that they share no files with this one");
             return Err(ChunkError::LastCopy);
         }
-        self.report_removal(id).await
+        self.report_reduction(id, left).await
     }
 
-    /// Returns true if a node denies having a chunk, and none has it. They were just verified, so silence is no denial.
-    async fn are_gone(&self, id: ChunkId, others: &[Source]) -> bool {
-        let ask = |other| timeout(ANSWER_TIME, verification::is_present(self, other, id));
+    /// Returns true if a node denies having its copy, and those that have theirs cannot restore the chunk with the shard `kept`.
+    /// They were just verified, so silence is no denial.
+    async fn are_gone(&self, id: ChunkId, kept: Option<Shard>, others: &[Source]) -> bool {
+        let ask = async |other: &Source| {
+            let answer = timeout(ANSWER_TIME, verification::is_present(self, other, id)).await;
+            (shard_sources::shard_of(other), answer)
+        };
         let mut answers: FuturesUnordered<_> = others.iter().map(ask).collect();
-        let mut is_denied = false;
-        while let Some(answer) = answers.next().await {
+        let (mut present, mut is_denied) = (Vec::from_iter(kept.map(Some)), false);
+        while let Some((shard, answer)) = answers.next().await {
             match answer {
-                Ok(Ok(true)) => return false,
+                Ok(Ok(true)) => present.push(shard),
                 Ok(Ok(false)) => is_denied = true,
                 failure => tracing::debug!(?failure, chunk_id = %id, "Cannot ask for a remaining copy"),
+            }
+            if strength(present.iter().copied()) > 0 {
+                return false;
             }
         }
         is_denied
@@ -375,8 +429,12 @@ impl Node {
     pub(crate) async fn delete_unneeded(&self, id: ChunkId) -> Result<bool, ChunkError> {
         let _lock = self.locks.lock(id).await;
         prove_unneeded(self.look_up(id).await?)?;
-        let is_deleted = self.on_disks(move |disks| disks.delete(id)).await??;
-        self.report_removal(id).await?;
+        let deleting = self.on_disks(move |disks| {
+            let mut names = names_of(disks, id)?.into_iter();
+            names.try_fold(false, |any, name| Ok::<_, DiskError>(disks.delete(name)? || any))
+        });
+        let is_deleted = deleting.await??;
+        self.report_reduction(id, None).await?;
         Ok(is_deleted)
     }
 
@@ -393,35 +451,16 @@ impl Node {
         known.await.map_err(|error| unanswered(&error))
     }
 
-    /// Confirms a chunk that the node has already. Returns false if it does not have it.
+    /// Confirms a chunk that the node has already, whole or as a shard. Returns false if it does not have it.
     pub(crate) async fn confirm(&self, id: ChunkId) -> Result<bool, ChunkError> {
         let _lock = self.locks.lock(id).await;
-        let Finding::Good { size } = self.verify(id).await? else {
+        let Some(holding) = self.inspect(id).await?.holding else {
             return Ok(false);
         };
-        self.on_disks(move |disks| disks.sync(id)).await??;
-        self.report(id, size).await?;
+        self.on_disks(move |disks| holding.names().try_for_each(|name| disks.sync(name)))
+            .await??;
+        self.report(holding).await?;
         Ok(true)
-    }
-
-    /// Reads a whole chunk, and reports it if it is damaged. The caller has the lock.
-    async fn verify(&self, id: ChunkId) -> Result<Finding, ChunkError> {
-        let findings = self.on_disks(move |disks| disks.verify(id)).await??;
-        if findings.contains(&Finding::Damaged) {
-            self.damage.send_replace(());
-            self.metrics.damaged.inc();
-        }
-        let best = findings.into_iter().max().unwrap_or(Finding::Absent);
-        if best == Finding::Damaged {
-            self.report_removal(id).await?;
-        }
-        Ok(best)
-    }
-
-    /// Waits until the coordinator has recorded that the node has a chunk.
-    async fn report(&self, id: ChunkId, size: u64) -> Result<(), ChunkError> {
-        let confirmed = self.confirmations.confirm(held(id, size)).await;
-        self.recorded(confirmed, ChunkError::Unrecorded)
     }
 
     fn recorded(
@@ -437,14 +476,6 @@ impl Node {
                 unavailable(reason)
             }
         })
-    }
-
-    /// Tells the coordinator that the node no longer has a chunk. Repeating it is harmless.
-    async fn report_removal(&self, id: ChunkId) -> Result<(), ChunkError> {
-        self.recorded(
-            self.confirmations.removed(id.to_string()).await,
-            ChunkError::Unanswered,
-        )
     }
 }
 
@@ -465,12 +496,26 @@ impl Storage for Node {
             .ok()?
             .ok()?;
         // A disk has returned. Its chunks must not take twice the space until the scrub comes by.
-        duplicates.iter().for_each(|chunk| self.suspect(chunk.id));
+        duplicates.iter().for_each(|chunk| self.suspect(chunk.id.chunk));
         // Otherwise the coordinator would take the chunks on a faulty disk for lost, or a part of a returned disk for all of it.
         if self.disks.fault().is_some() != self.has_registered_fault.load(Ordering::Relaxed) {
             return None;
         }
-        Some(found.iter().map(|chunk| held(chunk.id, chunk.size)).collect())
+        Some(
+            Holding::of_scan(&found)
+                .into_iter()
+                .map(Holding::to_wire)
+                .collect(),
+        )
+    }
+
+    async fn complete(&self, chunks: Vec<wire::HeldChunk>) -> Vec<wire::HeldChunk> {
+        if chunks.iter().all(|chunk| !chunk.hash.is_empty()) {
+            return chunks;
+        }
+        let inexact = chunks.clone();
+        let completed = self.on_disks(move |disks| with_exact_sizes(disks, chunks)).await;
+        completed.unwrap_or(inexact)
     }
 
     fn process(&self) -> Option<&Process> {
@@ -489,14 +534,6 @@ impl Storage for Node {
             wrong_sizes.insert(id);
             self.suspect(id);
         }
-    }
-}
-
-fn held(id: ChunkId, size: u64) -> wire::HeldChunk {
-    wire::HeldChunk {
-        chunk_id: id.to_string(),
-        hash: id.to_string(),
-        size: i64::try_from(size).unwrap_or(i64::MAX),
     }
 }
 

@@ -53,12 +53,19 @@ impl Lookups {
 }
 
 impl Node {
-    /// Checks that the month's traffic allows the node to send a chunk.
-    pub(crate) async fn may_send(&self, id: ChunkId, reader: Option<IpAddr>) -> Result<(), OutOfTraffic> {
+    /// Checks that the month's traffic allows the node to send a chunk, or a shard that `needed` other nodes could replace.
+    pub(crate) async fn may_send(
+        &self,
+        id: ChunkId,
+        needed: u8,
+        reader: Option<IpAddr>,
+    ) -> Result<(), OutOfTraffic> {
         match self.traffic.allowance() {
             Allowance::Available => Ok(()),
             // The coordinator notices a failed holder late, and never one that only this reader cannot reach.
-            Allowance::Reserve if !self.is_served_elsewhere(id).await || self.lookups.insists(id, reader) => {
+            Allowance::Reserve
+                if !self.is_served_elsewhere(id, needed).await || self.lookups.insists(id, reader) =>
+            {
                 Ok(())
             }
             Allowance::Reserve | Allowance::Exhausted => Err(OutOfTraffic),
@@ -66,12 +73,12 @@ impl Node {
     }
 
     /// In doubt, this copy is the last one.
-    async fn is_served_elsewhere(&self, id: ChunkId) -> bool {
+    async fn is_served_elsewhere(&self, id: ChunkId, needed: u8) -> bool {
         let known = self.lookups.answers.lock().get(&id).copied();
         if let Some((_, is_served)) = known.filter(|(at, _)| at.elapsed() < MAX_AGE) {
             return is_served;
         }
-        let is_served = match timeout(LOOKUP_TIMEOUT, Box::pin(self.find_other_sender(id))).await {
+        let is_served = match timeout(LOOKUP_TIMEOUT, Box::pin(self.find_other_senders(id, needed))).await {
             Ok(Ok(is_served)) => is_served,
             failure => {
                 tracing::debug!(?failure, chunk_id = %id, "Cannot ask for other copies");
@@ -86,7 +93,7 @@ impl Node {
         is_served
     }
 
-    async fn find_other_sender(&self, id: ChunkId) -> Result<bool, Status> {
+    async fn find_other_senders(&self, id: ChunkId, mut needed: u8) -> Result<bool, Status> {
         let links = self.links();
         let question = wire::ExplainChunkRequest {
             chunk_id: id.to_string(),
@@ -109,6 +116,9 @@ impl Node {
                 .node
                 .is_some_and(|holder| serves_everybody(&holder.capabilities))
             {
+                needed = needed.saturating_sub(1);
+            }
+            if needed == 0 {
                 return Ok(true);
             }
         }

@@ -1,19 +1,23 @@
-//! Tasks of the coordinator: copy a chunk from another node, verify its copies there, or delete one.
+//! Tasks of the coordinator: copy a chunk from other nodes or make its shard, verify its copies there, or delete one.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::BoxError;
-use futures::stream::try_unfold;
+use bytes::Bytes;
+use futures::stream::{self, try_unfold};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use zephyrfs_client::NodeError;
 use zephyrfs_client::agent::Storage as _;
-use zephyrfs_proto::task::{DELETE, REPLICATE, Task, VERIFY};
+use zephyrfs_coding::{InvalidShard, Shard};
+use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::task::{CUT, DELETE, REPLICATE, Task, VERIFY};
 use zephyrfs_runtime::panics;
 
+use super::shard_sources::{note_failure, shard_of};
 use super::verification::{Verifier, open, report_for};
-use super::{ChunkError, Node};
+use super::{ChunkError, Confirmation, Node};
 use crate::chunk_id::{ChunkId, InvalidId};
 use crate::disk::{DiskError, PART};
 use crate::traffic::{Allowance, OutOfTraffic};
@@ -36,8 +40,10 @@ enum TaskError {
     Node(#[from] ChunkError),
     #[error(transparent)]
     Traffic(#[from] OutOfTraffic),
-    #[error("no node could provide the chunk: {0}")]
-    NoSource(String),
+    #[error(transparent)]
+    Shard(#[from] InvalidShard),
+    #[error("the chunk has {0} bytes, and the coordinator expects another size")]
+    WrongSize(usize),
     #[error("the type is unknown; is this node older than the coordinator?")]
     Unknown,
     #[error("not all copies could be read")]
@@ -66,8 +72,12 @@ impl Tasks {
     pub(super) async fn execute(&self, task: &Task, received: Instant) -> bool {
         let result = panics::isolate(async {
             match task.kind.as_str() {
-                REPLICATE => self.copy(task).await,
-                DELETE => self.delete(task, received + DELETION_TIME).await,
+                REPLICATE => Box::pin(self.copy(task)).await,
+                DELETE => self.delete(task, None, received + DELETION_TIME).await,
+                CUT => {
+                    self.delete(task, Some(task.shard.parse()?), received + DELETION_TIME)
+                        .await
+                }
                 VERIFY => self.verify(task, received + DELETION_TIME).await,
                 _ => Err(TaskError::Unknown),
             }
@@ -83,11 +93,11 @@ impl Tasks {
         result.is_ok()
     }
 
-    async fn delete(&self, task: &Task, deadline: Instant) -> Result<(), TaskError> {
+    async fn delete(&self, task: &Task, kept: Option<Shard>, deadline: Instant) -> Result<(), TaskError> {
         let _turn = self.deletions.acquire().await;
         Ok(self
             .node
-            .delete(task.chunk_id.parse()?, &task.sources, deadline)
+            .delete(task.chunk_id.parse()?, kept, &task.sources, deadline)
             .await?)
     }
 
@@ -110,22 +120,65 @@ impl Tasks {
     async fn copy(&self, task: &Task) -> Result<(), TaskError> {
         let id: ChunkId = task.chunk_id.parse()?;
         let _turn = self.copies.acquire().await;
-        let (mut failures, mut report) = (Vec::new(), report_for(task));
+        if !task.shard.is_empty() {
+            return self.make_shard(id, task.shard.parse()?, task).await;
+        }
+        if self.node.keep_only_whole(id).await? {
+            return Ok(());
+        }
+        let mut report = report_for(task);
+        let fetched = self.fetch_whole(id, task, &mut report).await;
+        if fetched.is_err() {
+            self.report_sources(task, report).await;
+        }
+        fetched?;
+        Ok(self.node.keep_only_whole(id).await.map(drop)?)
+    }
+
+    async fn make_shard(&self, id: ChunkId, shard: Shard, task: &Task) -> Result<(), TaskError> {
+        let _memory = self.node.coding_memory.reserve(task.size).await?;
+        let mut report = report_for(task);
+        let obtained = self.node.obtain(id, task, &mut report).await;
+        if obtained.is_err() || !report.refuted.is_empty() {
+            self.report_sources(task, report).await;
+        }
+        let content = obtained?;
+        // Readers find the length of a shard from the size in the chunk's record.
+        if content.len() as u64 != task.size {
+            self.node.on_wrong_size(&task.chunk_id);
+            return Err(TaskError::WrongSize(content.len()));
+        }
+        Ok(self.node.store_shard(id, shard, content).await?)
+    }
+
+    /// Tells the coordinator about the sources that have failed. That has to happen before the new copy ends the task.
+    async fn report_sources(&self, task: &Task, report: wire::Verification) {
+        if report != report_for(task)
+            && let Err(error) = self.node.confirmations.verified(report).await
+        {
+            tracing::debug!(?error, "Cannot report the sources that failed");
+        }
+    }
+
+    /// Stores a whole copy from another one, as it arrives, or else from the shards.
+    async fn fetch_whole(
+        &self,
+        id: ChunkId,
+        task: &Task,
+        report: &mut wire::Verification,
+    ) -> Result<(), TaskError> {
+        let mut failures = Vec::new();
         let others = task
             .sources
             .iter()
-            .filter(|source| source.node_id != self.node.id());
+            .filter(|source| source.node_id != self.node.id() && shard_of(source).is_none());
         for source in others {
             self.node.traffic.wait_for_download().await;
             self.node.traffic.require(Allowance::Available)?;
             let download = match open(&self.node, source, task).await {
                 Ok(download) => download,
                 Err(error) => {
-                    if let NodeError::Unreachable { .. } = error {
-                        report.unreachable.push(source.node_id.clone());
-                        report.causes.push(error.cause_name().to_owned());
-                    }
-                    failures.push(error.to_string());
+                    failures.push(note_failure(report, source, &error));
                     continue;
                 }
             };
@@ -140,13 +193,7 @@ impl Tasks {
             });
             match self
                 .node
-                .store(
-                    id,
-                    Some(size),
-                    PART,
-                    Box::pin(content),
-                    super::Confirmation::Report,
-                )
+                .store(id, Some(size), PART, Box::pin(content), Confirmation::Report)
                 .await
             {
                 Ok(_) => return Ok(()),
@@ -161,11 +208,20 @@ impl Tasks {
                 Err(error) => return Err(error.into()),
             }
         }
-        if report != report_for(task)
-            && let Err(error) = self.node.confirmations.verified(report).await
-        {
-            tracing::debug!(?error, "Cannot report the sources that failed");
+        if task.sources.iter().any(|source| shard_of(source).is_some()) {
+            let _memory = self.node.coding_memory.reserve(task.size).await?;
+            if let Some(content) = self.node.decode_for(id, task, report, &mut failures).await? {
+                if !report.refuted.is_empty() {
+                    self.report_sources(task, std::mem::replace(report, report_for(task)))
+                        .await;
+                }
+                let content = stream::iter([Ok::<_, Infallible>(Bytes::from(content))]);
+                self.node
+                    .store(id, Some(task.size), PART, content, Confirmation::Report)
+                    .await?;
+                return Ok(());
+            }
         }
-        Err(TaskError::NoSource(failures.join("; ")))
+        Err(ChunkError::NoSource(failures.join("; ")).into())
     }
 }

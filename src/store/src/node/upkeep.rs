@@ -12,9 +12,10 @@ use zephyrfs_client::agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics::{blocking, supervise};
 
+use super::holding::Inspection;
 use super::{ChunkError, DEFAULT_HEARTBEAT, Node, unanswered};
 use crate::chunk_id::ChunkId;
-use crate::disk::{Directory, Finding, TICK};
+use crate::disk::{Directory, TICK};
 
 /// Delay before another attempt to use a disk.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -96,8 +97,11 @@ async fn scrub_while_usable(
             let disk = Arc::clone(directory);
             ids = blocking(move || disk.to_scrub(prefix)).await??;
         }
-        for &id in ids.iter().filter(|id| id.position() / width == position / width) {
-            examine(node, id).await;
+        for name in ids
+            .iter()
+            .filter(|name| name.chunk.position() / width == position / width)
+        {
+            examine(node, name.chunk).await;
         }
         position = position.wrapping_add(width);
         let disk = Arc::clone(directory);
@@ -131,7 +135,7 @@ async fn sample(node: &Node, directory: &Arc<Directory>) -> Result<(), ChunkErro
     'disk: for prefix in (0..=u8::MAX).map(|step| first.wrapping_add(step)) {
         let disk = Arc::clone(directory);
         for chunk in blocking(move || disk.scan(prefix)).await?? {
-            examine(node, chunk.id).await;
+            examine(node, chunk.id.chunk).await;
             let before = std::mem::replace(&mut damaged, directory.damaged());
             good = if damaged == before { good + 1 } else { 0 };
             if good >= SAMPLE.saturating_mul(damaged) {
@@ -161,9 +165,15 @@ async fn examine_suspects(node: &Node) {
 async fn examine(node: &Node, id: ChunkId) {
     let _lock = node.locks.lock(id).await;
     let has_wrong_size = node.wrong_sizes.lock().remove(&id);
-    let examined = match node.verify(id).await {
-        Ok(Finding::Good { size }) if has_wrong_size => node.report(id, size).await,
-        Ok(Finding::Absent) => report_if_lost(node, id).await,
+    let examined = match node.inspect(id).await {
+        Ok(Inspection {
+            holding: Some(holding),
+            ..
+        }) if has_wrong_size => node.report(holding).await,
+        Ok(Inspection {
+            holding: None,
+            has_lost_file: false,
+        }) => report_if_lost(node, id).await,
         verified => verified.map(drop),
     };
     if let Err(error) = examined {
@@ -188,12 +198,12 @@ async fn report_if_lost(node: &Node, id: ChunkId) -> Result<(), ChunkError> {
         // Such a disk may have returned while the coordinator answered, so only this scan proves the absence.
         disks
             .scan(id.prefix())
-            .map(|chunks| had_all_disks && has_all_disks() && chunks.iter().all(|chunk| chunk.id != id))
+            .map(|chunks| had_all_disks && has_all_disks() && chunks.iter().all(|chunk| chunk.id.chunk != id))
     });
     if is_lost.await?? && !is_listing && is_confirmed? {
         node.metrics.damaged.inc();
         tracing::error!(chunk_id = %id, "A chunk is missing, and is copied from another node; find out what deleted it");
-        node.report_removal(id).await?;
+        node.report_reduction(id, None).await?;
     }
     Ok(())
 }

@@ -8,16 +8,18 @@ use axum::http::StatusCode;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 use zephyrfs_client::agent::Storage as _;
+use zephyrfs_client::shards::ShardPart;
 use zephyrfs_client::{NodeClient, NodeError};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::{REPLICATE, Source, Task};
 
 use super::challenges::{Examination, MAX_DOWNLOADED};
-use super::{ChunkError, Node};
+use super::shard_sources::{shard_of, with_shards};
+use super::{ChunkError, Node, shard_checks};
 use crate::chunk_id::ChunkId;
-use crate::disk::Finding;
 use crate::traffic::{Allowance, Flow, MeteredDownload};
 
 /// Verifications at the same time. Large chunks count several times, so that each is finished soon on a slow line.
@@ -43,8 +45,58 @@ pub(super) struct Verifier {
     recent: Mutex<BTreeMap<String, (GoodCopies, Instant)>>,
 }
 
-/// The `host:port` at which a good copy was read, by the id of its node. It is empty if the node has only one address.
-type GoodCopies = BTreeMap<String, String>;
+/// The `host:port` at which a good copy was read, by its [key](key_of). It is empty if the node has only one address.
+type GoodCopies = BTreeMap<(String, String), String>;
+
+/// Returns the node and the shard. The form of a copy can change while its task is repeated.
+fn key_of(source: &Source) -> (String, String) {
+    (source.node_id.clone(), source.shard.clone())
+}
+
+/// Returns the time to read one copy of a task's chunk.
+pub(super) const fn read_time(task: &Task) -> Duration {
+    READ_TIME.saturating_add(Duration::from_secs(task.size / MIN_READ_RATE))
+}
+
+/// What a verification has found out about one copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Reading {
+    /// It was read at this address, as in [`GoodCopies`].
+    Good(String),
+    /// A whole copy has other content.
+    Wrong,
+    Absent,
+    /// A shard differs from the encoding of the verified chunk.
+    Refuted,
+    /// A shard has arrived, but nothing shows whether it is good.
+    Undecided,
+    /// The name of the cause; `None` if the time for the copy has run out.
+    Unreachable(Option<&'static str>),
+}
+
+impl Reading {
+    /// Classifies the result of a function like [`check_content`].
+    pub(super) fn of(source: &Source, read: Result<Result<Option<String>, NodeError>, Elapsed>) -> Self {
+        match read {
+            Ok(Ok(Some(address))) => Self::Good(address),
+            Ok(Ok(None)) => Self::Wrong,
+            Ok(Err(NodeError::Refused {
+                status: StatusCode::NOT_FOUND,
+                ..
+            })) => Self::Absent,
+            failure => {
+                tracing::debug!(?failure, node_id = source.node_id, "Cannot read a copy");
+                let error = failure.ok().and_then(Result::err);
+                Self::Unreachable(error.as_ref().map(NodeError::cause_name))
+            }
+        }
+    }
+
+    /// Returns true if the request has failed in time.
+    const fn is_error(&self) -> bool {
+        matches!(self, Self::Absent | Self::Unreachable(Some(_)))
+    }
+}
 
 impl Verifier {
     pub(super) fn new() -> Self {
@@ -77,20 +129,20 @@ impl Verifier {
         if began >= begin_by {
             return Err(ChunkError::Expired);
         }
-        let limit = READ_TIME + Duration::from_secs(task.size / MIN_READ_RATE);
-        let examination = if known.is_empty() {
+        let has_whole = task.sources.iter().any(|source| shard_of(source).is_none());
+        let examination = if known.is_empty() && has_whole {
             Examination::prepare(node, id, task).await
         } else {
             None
         };
         // The reserve is for last copies, so other nodes download large chunks.
-        if known.is_empty() && examination.is_none() && task.size > MAX_DOWNLOADED {
+        if known.is_empty() && has_whole && examination.is_none() && task.size > MAX_DOWNLOADED {
             node.traffic.require(Allowance::Available)?;
         }
         let check = async |source: &Source| {
-            if is_read_from_disk(node, source, task) {
+            if shard_of(source).is_none() && is_read_from_disk(node, source, task) {
                 read_own_copy(node, source, id).await
-            } else if let Some(address) = known.get(&source.node_id) {
+            } else if let Some(address) = known.get(&key_of(source)) {
                 Ok(is_present(node, source, id).await?.then(|| address.clone()))
             } else if let Some(examination) = &examination {
                 Box::pin(examination.put_to(node, &reader(node, source, task).await?, source)).await
@@ -98,47 +150,61 @@ impl Verifier {
                 check_content(open(node, source, task).await?, id).await
             }
         };
-        let reads = join_all(task.sources.iter().map(|source| timeout(limit, check(source)))).await;
+        // Shards are judged together, so one unknown shard needs all of them again.
+        let mut shards = with_shards(&task.sources);
+        if shards
+            .iter()
+            .all(|(source, _)| known.contains_key(&key_of(source)))
+        {
+            shards.clear();
+        }
+        let is_single = |source: &&Source| shards.is_empty() || shard_of(source).is_none();
+        let singles: Vec<_> = task.sources.iter().filter(is_single).collect();
+        let reads = join_all(
+            singles
+                .iter()
+                .map(|source| timeout(read_time(task), check(source))),
+        )
+        .await;
+        let mut readings: Vec<_> = singles
+            .into_iter()
+            .zip(reads)
+            .map(|(source, read)| (source, Reading::of(source, read)))
+            .collect();
+        let of_shards = Box::pin(shard_checks::check(node, id, task, &shards)).await?;
+        readings.extend(shards.iter().map(|(source, _)| *source).zip(of_shards));
         // A node that hangs says nothing about the line.
-        if known.is_empty() && !reads.iter().any(|read| matches!(read, Ok(Err(_)))) {
+        if known.is_empty() && !readings.iter().any(|(_, reading)| reading.is_error()) {
             self.is_slow
                 .store(began.elapsed() > *node.heartbeat.borrow() * 2, Ordering::Relaxed);
         }
-        let mut result = report_for(task);
-        for (source, read) in task.sources.iter().zip(reads) {
-            let list = match read {
-                Ok(Ok(Some(address))) => {
+        let (mut result, mut good) = (report_for(task), GoodCopies::new());
+        for (source, reading) in readings {
+            let node_id = source.node_id.clone();
+            match reading {
+                Reading::Good(address) => {
                     // Only a new connection shows that the address is open.
-                    result
-                        .addresses
-                        .push(if task.is_audit { address } else { String::new() });
-                    &mut result.good
+                    let address = if task.is_audit { address } else { String::new() };
+                    good.insert(key_of(source), address.clone());
+                    result.addresses.push(address);
+                    result.good.push(node_id);
                 }
-                Ok(
-                    Ok(None)
-                    | Err(NodeError::Refused {
-                        status: StatusCode::NOT_FOUND,
-                        ..
-                    }),
-                ) => &mut result.bad,
-                failure => {
-                    tracing::debug!(?failure, node_id = source.node_id, "Cannot read a copy");
-                    let error = failure.ok().and_then(Result::err);
-                    result
-                        .causes
-                        .push(error.as_ref().map_or("timeout", NodeError::cause_name).to_owned());
-                    &mut result.unreachable
+                Reading::Wrong | Reading::Absent => result.bad.push(node_id),
+                Reading::Refuted => {
+                    result.refuted.push(node_id.clone());
+                    result.bad.push(node_id);
                 }
-            };
-            list.push(source.node_id.clone());
+                Reading::Unreachable(cause) => {
+                    result.causes.push(cause.unwrap_or("timeout").to_owned());
+                    result.unreachable.push(node_id);
+                }
+                Reading::Undecided => {}
+            }
         }
         if known.is_empty() && began.elapsed() >= SLOW_READ {
             // The repeated task comes with one of the next heartbeats.
             let until = Instant::now() + SLOW_READ + *node.heartbeat.borrow() * 2;
-            let good = result.good.iter().cloned().zip(result.addresses.iter().cloned());
-            self.recent
-                .lock()
-                .insert(task.id.clone(), (good.collect(), until));
+            self.recent.lock().insert(task.id.clone(), (good, until));
         }
         Ok(result)
     }
@@ -156,7 +222,7 @@ impl Verifier {
 /// Returns the client for a source of a task.
 ///
 /// An audit must show that a client could connect now. A router or firewall that was closed still passes older connections.
-async fn reader(node: &Node, source: &Source, task: &Task) -> Result<NodeClient, NodeError> {
+pub(super) async fn reader(node: &Node, source: &Source, task: &Task) -> Result<NodeClient, NodeError> {
     let nodes = node.links().reader(&task.chunk_id, source).await?;
     Ok(if task.is_audit {
         nodes.without_reuse()
@@ -179,14 +245,28 @@ pub(super) async fn open(node: &Node, source: &Source, task: &Task) -> Result<Me
 
 /// Asks another node if it has a file for a chunk.
 pub(super) async fn is_present(node: &Node, source: &Source, id: ChunkId) -> Result<bool, NodeError> {
+    if source.node_id == node.id()
+        && let Some(shard) = shard_of(source)
+    {
+        return Ok(node.shard_of(id).await.is_ok_and(|own| own == Some(shard)));
+    }
     let nodes = node.links().reader(&id.to_string(), source).await?;
     node.traffic.note_requests(1, Flow::default());
-    nodes
-        .has(
-            &source.address,
-            &NodeClient::on_node(&id.to_string(), &source.node_id),
-        )
+    let chunk = NodeClient::on_node(&id.to_string(), &source.node_id);
+    let Some(shard) = shard_of(source) else {
+        return nodes.has(&source.address, &chunk).await;
+    };
+    match nodes
+        .get_shard(&source.address, (&chunk, 0), shard, ShardPart::Presence)
         .await
+    {
+        Ok(_) => Ok(true),
+        Err(NodeError::Refused {
+            status: StatusCode::NOT_FOUND,
+            ..
+        }) => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// Many routers do not let a node reach its own public address.
@@ -205,11 +285,14 @@ fn is_read_from_disk(node: &Node, source: &Source, task: &Task) -> bool {
 /// Like [`check_content`], from this node's disk.
 async fn read_own_copy(node: &Node, source: &Source, id: ChunkId) -> Result<Option<String>, NodeError> {
     let _lock = node.locks.lock(id).await;
-    let finding = node.verify(id).await.map_err(|error| NodeError::Unreachable {
+    let inspection = node.inspect(id).await.map_err(|error| NodeError::Unreachable {
         address: source.address.clone(),
         reason: error.to_string(),
     })?;
-    Ok(matches!(finding, Finding::Good { .. }).then(String::new))
+    Ok(inspection
+        .holding
+        .filter(|holding| holding.is_whole)
+        .map(|_| String::new()))
 }
 
 /// Reads a whole copy. Returns the address at which it was read, as in [`GoodCopies`]; `None` if the content is wrong.
@@ -227,7 +310,11 @@ pub(super) async fn check_content(
 
 /// Returns a report without results.
 pub(super) fn report_for(task: &Task) -> wire::Verification {
+    let of_shards = with_shards(&task.sources).into_iter();
+    let (shard_nodes, shards) = of_shards.map(|(source, _)| key_of(source)).unzip();
     wire::Verification {
+        shard_nodes,
+        shards,
         task_id: task.id.clone(),
         chunk_id: task.chunk_id.clone(),
         deadline: task.deadline,

@@ -8,7 +8,7 @@ use zephyrfs_client::agent::{Storage as _, Unconfirmed};
 use zephyrfs_runtime::Random;
 use zephyrfs_tls::TicketKey;
 
-use super::{Node, held};
+use super::{Holding, Node};
 use crate::chunk_id::ChunkId;
 
 /// The way in which the coordinator learns of a new chunk.
@@ -48,7 +48,9 @@ impl Node {
         let voucher = self
             .process
             .vouch(self.id(), id.to_string(), size, registration)?;
-        let reported = self.confirmations.follow_voucher(held(id, size), registration);
+        let reported = self
+            .confirmations
+            .follow_voucher(Holding::whole(id, size).to_wire(), registration);
         // This waits only for its place among the reports. The task waits for the answer.
         let reported = reported.await;
         let needs_inventory = Arc::clone(&self.needs_inventory);

@@ -21,7 +21,7 @@ fn content(number: u8) -> Vec<u8> {
 
 fn receive(disks: &Arc<Disks>, count: u8) -> Vec<ReceivedChunk> {
     let receive = |content: Vec<u8>| ReceivedChunk {
-        id: id_of(&content),
+        id: id_of(&content).into(),
         chunk: disks.begin(id_of(&content), Some(20)).unwrap(),
         rest: vec![content.into()],
     };

@@ -137,7 +137,7 @@ fn chunk_counts_again_after_a_temporary_read_error() {
     );
     machine.disk(0).state().read_error = None;
     disks.take_news();
-    assert_eq!(disks.directories()[0].to_scrub(id.prefix()).unwrap(), [id]);
+    assert_eq!(disks.directories()[0].to_scrub(id.prefix()).unwrap(), [id.into()]);
     assert_eq!(disks.verify(id).unwrap(), [Finding::Good { size: 5 }]);
     assert_eq!((disks.take_news(), scan(&disks)), (true, 1));
 }

@@ -175,7 +175,7 @@ fn good_copy_that_arrives_while_a_damaged_one_is_read_stays() {
             resume,
         });
         thread::scope(|scope| {
-            scope.spawn(|| disks.directories()[0].verify(id).unwrap());
+            scope.spawn(|| disks.directories()[0].verify(id.into()).unwrap());
             is_paused.recv().unwrap();
             store(&disks, b"hello");
             drop(has_written);

@@ -11,6 +11,8 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use percent_encoding::percent_decode_str;
 use zephyrfs_client::proofs::{CHALLENGE, PROVEN_RANGE, ProvenRange};
+use zephyrfs_client::shards::SHARD;
+use zephyrfs_coding::Shard;
 use zephyrfs_server::http::Direct;
 use zephyrfs_tls::ClientInfo;
 
@@ -129,7 +131,11 @@ async fn respond(
     match kind {
         // Only now is the caller known to be authorized, and the chunk to exist.
         Kind::Read(id) if response.status().is_success() && !may_be_audit(response.headers()) => {
-            node.may_send(id, ip).await?;
+            let shard = response
+                .headers()
+                .get(SHARD)
+                .and_then(|name| name.to_str().ok()?.parse().ok());
+            node.may_send(id, shard.map_or(1, Shard::data), ip).await?;
         }
         // The upload may have been cut off, and its client would look for the fault in its own file.
         Kind::Write if response.status() == StatusCode::BAD_REQUEST => {

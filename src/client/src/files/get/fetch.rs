@@ -9,8 +9,10 @@ use futures::stream::FuturesUnordered;
 use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, sleep};
 use zephyrfs_cipher::FRAME;
+use zephyrfs_proto::coordinator::ChunkDetails;
 use zephyrfs_tls::ChunkOperation;
 
+use super::coded::{Shards, shards_by_node};
 use super::layout::StoredChunk;
 use super::paced::{Interruption, PacedDownload};
 use super::reader::{ChunkOwner, Reader};
@@ -54,8 +56,10 @@ struct Opened<'n> {
 
 /// The nodes that did not deliver a chunk, by their id.
 #[derive(Default)]
-struct Failures {
-    reasons: BTreeMap<String, String>,
+pub(super) struct Failures {
+    pub(super) reasons: BTreeMap<String, String>,
+    /// These have refused the whole chunk, and named the shard that they have instead.
+    shards: Shards,
     /// These have asked to try again. They get no further request before the next pause.
     busy: BTreeMap<String, NodeFailure>,
 }
@@ -72,10 +76,30 @@ impl Reader {
         let mut may_move = true;
         let mut failures = Failures::default();
         let mut backoff = Backoff::default();
-        let mut holders = chunk.holders.clone();
+        let (mut holders, mut shards) = (chunk.holders.clone(), chunk.shards.clone());
         for attempt in 1.. {
-            let nodes = self.locate(chunk, &mut holders, attempt > 1).await?;
+            let nodes = self
+                .locate(chunk, (&mut holders, &mut shards), attempt > 1)
+                .await?;
             let mut candidates = self.rank_copies(&nodes, &holders, chunk, attempt == ATTEMPTS);
+            candidates.retain(|node| !shards.contains_key(&node.id));
+            // Otherwise the shards are only tried after the whole copies have failed.
+            let has_whole_copy = |node: &&ListedNode| {
+                node.is_active
+                    && holders.contains(&node.id)
+                    && self.transfer.suspects.failure(&node.id).is_none()
+            };
+            let shards_are_first = !shards.is_empty() && !candidates.iter().any(has_whole_copy);
+            if shards_are_first
+                && let Some(content) =
+                    Box::pin(self.fetch_shards(chunk, (&nodes, &shards), &mut failures)).await?
+            {
+                return receiver.accept_verified(content, chunk).await;
+            }
+            // A node with a shard may reach the others although this client cannot, or may have another copy by now.
+            if attempt == ATTEMPTS {
+                candidates.extend(shards.keys().filter_map(|id| nodes.find(id)));
+            }
             while let Some(first) = candidates.front() {
                 let part = receiver.next_part(chunk, || self.is_slow(first, chunk));
                 let opened = self
@@ -129,6 +153,19 @@ impl Reader {
                     }
                 }
             }
+            let has_news = failures
+                .shards
+                .iter()
+                .any(|(node, shard)| shards.get(node) != Some(shard));
+            if has_news || !shards_are_first && !shards.is_empty() {
+                let mut known = shards.clone();
+                known.extend(failures.shards.clone());
+                if let Some(content) =
+                    Box::pin(self.fetch_shards(chunk, (&nodes, &known), &mut failures)).await?
+                {
+                    return receiver.accept_verified(content, chunk).await;
+                }
+            }
             if attempt < ATTEMPTS {
                 continue;
             }
@@ -155,7 +192,7 @@ impl Reader {
     async fn locate(
         &self,
         chunk: &StoredChunk,
-        holders: &mut Vec<String>,
+        (holders, shards): (&mut Vec<String>, &mut Shards),
         is_retry: bool,
     ) -> Result<Arc<NodeList>, DetailedError> {
         let transfer = &self.transfer;
@@ -164,7 +201,8 @@ impl Reader {
         }
         if transfer.is_public() {
             let (nodes, current) = transfer.public_holders(&chunk.file_id, &chunk.id).await?;
-            *holders = current;
+            *shards = shards_by_node(&current.stored_at_nodes, &current.shards);
+            *holders = current.stored_at_nodes;
             return Ok(nodes);
         }
         if !is_retry {
@@ -172,18 +210,19 @@ impl Reader {
         }
         let nodes = transfer.current_nodes().await?;
         if let Some(current) = self.current_holders(chunk).await? {
-            *holders = current;
+            *shards = shards_by_node(&current.stored_at_nodes, &current.shards);
+            *holders = current.stored_at_nodes;
         }
         Ok(nodes)
     }
 
     /// Returns `None` if the coordinator does not tell. The nodes may have the chunk nevertheless.
-    async fn current_holders(&self, chunk: &StoredChunk) -> Result<Option<Vec<String>>, DetailedError> {
+    async fn current_holders(&self, chunk: &StoredChunk) -> Result<Option<ChunkDetails>, DetailedError> {
         // The chunk is unknown if its file was just deleted or replaced.
         match self.transfer.api.chunk(&chunk.id).optional().await {
             // It is shown under a file of someone else.
             Err(error) if error.is_forbidden() => Ok(None),
-            found => Ok(found?.map(|found| found.stored_at_nodes)),
+            found => Ok(found?),
         }
     }
 
@@ -273,19 +312,8 @@ impl Reader {
         let mut unanswered = Vec::new();
         loop {
             if let Some(node) = candidates.pop_front() {
-                if failures.busy.contains_key(&node.id) {
+                if !self.may_ask(node, failures) {
                     continue;
-                }
-                match suspects.failure(&node.id) {
-                    Some(failure) if failure.has_hung => {
-                        failures.reasons.insert(node.id.clone(), failure.reason);
-                        continue;
-                    }
-                    Some(failure) if failure.forbids_requests() => {
-                        failures.busy.insert(node.id.clone(), failure);
-                        continue;
-                    }
-                    Some(_) | None => {}
                 }
                 // Before the wait for the ticket, so that the next chunk finds this node busy.
                 let load = self
@@ -318,31 +346,56 @@ impl Reader {
                     load.begin(download.part().size(chunk.stored_size));
                     return Ok(Some(Opened { node, download, load }));
                 }
-                Err(error) if error.is_busy() => {
-                    let failure = suspects.blame_for(&node.id, &error);
-                    failures.busy.insert(node.id.clone(), failure);
-                }
-                Err(error) => {
-                    // A node that lacks one chunk may serve others well.
-                    if !error.status().is_some_and(|status| status.is_client_error()) {
-                        suspects.blame_for(&node.id, &error);
-                    }
-                    // That also explains a transfer that has broken off.
-                    if error.is_out_of_traffic() {
-                        failures.reasons.remove(&node.id);
-                    }
-                    // A node that finds its copy damaged sets it aside, so its first answer says more.
-                    failures
-                        .reasons
-                        .entry(node.id.clone())
-                        .or_insert_with(|| error.to_string());
-                }
+                Err(error) => self.note_refusal(node, &error, failures),
             }
         }
     }
 
+    /// Returns false for a node that has hung, or wants no request now.
+    pub(super) fn may_ask(&self, node: &ListedNode, failures: &mut Failures) -> bool {
+        if failures.busy.contains_key(&node.id) {
+            return false;
+        }
+        match self.transfer.suspects.failure(&node.id) {
+            Some(failure) if failure.has_hung => {
+                drop(failures.reasons.insert(node.id.clone(), failure.reason))
+            }
+            Some(failure) if failure.forbids_requests() => {
+                drop(failures.busy.insert(node.id.clone(), failure))
+            }
+            Some(_) | None => return true,
+        }
+        false
+    }
+
+    /// Records that a node has not begun to send.
+    pub(super) fn note_refusal(&self, node: &ListedNode, error: &NodeError, failures: &mut Failures) {
+        let suspects = &self.transfer.suspects;
+        if error.is_busy() {
+            let failure = suspects.blame_for(&node.id, error);
+            failures.busy.insert(node.id.clone(), failure);
+            return;
+        }
+        // A node that lacks one chunk may serve others well.
+        if !error.status().is_some_and(|status| status.is_client_error()) {
+            suspects.blame_for(&node.id, error);
+        }
+        failures
+            .shards
+            .extend(error.only_shard().map(|shard| (node.id.clone(), shard)));
+        // That also explains a transfer that has broken off.
+        if error.is_out_of_traffic() {
+            failures.reasons.remove(&node.id);
+        }
+        // A node that finds its copy damaged sets it aside, so its first answer says more.
+        failures
+            .reasons
+            .entry(node.id.clone())
+            .or_insert_with(|| error.to_string());
+    }
+
     /// Records that a transfer has broken off, and returns the reason.
-    fn blame_for_break(&self, node: &ListedNode, error: &NodeError) -> String {
+    pub(super) fn blame_for_break(&self, node: &ListedNode, error: &NodeError) -> String {
         self.transfer.suspects.blame_for(&node.id, error);
         if error.is_stall() {
             error.to_string()
@@ -353,7 +406,11 @@ impl Reader {
     }
 
     /// Gets the ticket for one node. Most chunks come from their first node, and each ticket costs a signature.
-    async fn client_for(&self, node: &ListedNode, chunk: &StoredChunk) -> Result<NodeClient, TransferError> {
+    pub(super) async fn client_for(
+        &self,
+        node: &ListedNode,
+        chunk: &StoredChunk,
+    ) -> Result<NodeClient, TransferError> {
         let upload_id = match &self.owner {
             ChunkOwner::Upload(id) => id.as_str(),
             ChunkOwner::CurrentFile | ChunkOwner::EarlierVersion => "",

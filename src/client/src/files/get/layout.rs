@@ -12,6 +12,7 @@ use zephyrfs_cipher::{EncryptionKey, FRAME, key_id_of};
 use zephyrfs_proto::coordinator::FileRecord;
 use zephyrfs_runtime::panics::{Panicked, blocking};
 
+use super::coded::{Shards, shards_by_node};
 use super::id_check::IdCheck;
 use crate::files::keys::{Keys, content_size};
 use crate::{MAX_CHUNK, TransferError};
@@ -31,6 +32,8 @@ pub(in crate::files) struct StoredChunk {
     pub(in crate::files) stored_size: u64,
     /// Ids of the nodes that had it when the file was looked up.
     pub(in crate::files) holders: Vec<String>,
+    /// The shards of those that have no whole copy.
+    pub(in crate::files) shards: Shards,
     pub(in crate::files) key: Option<EncryptionKey>,
     /// Position and length of its content in the file.
     pub(in crate::files) offset: u64,
@@ -92,6 +95,7 @@ impl Layout {
                 index: record.index.unsigned_abs().into(),
                 hash,
                 stored_size,
+                shards: shards_by_node(&record.stored_at_nodes, &record.shards),
                 holders: record.stored_at_nodes,
                 key: key.cloned(),
                 offset,

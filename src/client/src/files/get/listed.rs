@@ -36,12 +36,13 @@ impl ListedFile {
         }
     }
 
-    fn record(&self, hash: Hash, nodes: Vec<String>) -> FileRecord {
+    fn record(&self, hash: Hash, found: FoundChunk) -> FileRecord {
         let chunk = ChunkRecord {
             chunk_id: hash.to_string(),
             hash: hash.to_string(),
             size: self.size,
-            stored_at_nodes: nodes,
+            stored_at_nodes: found.node_ids,
+            shards: found.shards,
             ..ChunkRecord::default()
         };
         FileRecord {
@@ -70,7 +71,7 @@ impl Downloads {
         let with_record = |file: ListedFile| {
             let record = file.only_chunk.and_then(|hash| {
                 let chunk = found.next().filter(|chunk| !chunk.node_ids.is_empty())?;
-                Some(file.record(hash, chunk.node_ids))
+                Some(file.record(hash, chunk))
             });
             (file, record)
         };

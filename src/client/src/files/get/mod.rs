@@ -1,5 +1,6 @@
 //! Reads files from storage nodes. `DESIGN.md` follows one download through these modules.
 
+mod coded;
 mod destination;
 mod download;
 mod durable_names;

@@ -10,6 +10,7 @@ use super::layout::StoredChunk;
 use super::paced::{Interruption, PacedDownload};
 use super::range_verifier::{RangeVerifier, stored_bytes};
 use super::verifier::{Damaged, Stretch, Verifier};
+use crate::TransferError;
 use crate::files::DetailedError;
 use crate::files::window::IN_MEMORY;
 use crate::nodes::ChunkPart;
@@ -100,6 +101,31 @@ impl<B: ChunkBuffer> Receiver<B> {
             }
             Some(_) | None => ChunkPart::Whole,
         }
+    }
+
+    /// Takes all stored bytes of the chunk, whose hash was checked already, and returns the filled buffer.
+    ///
+    /// # Errors
+    /// Local ones, or if the content cannot be decrypted.
+    pub(super) async fn accept_verified(
+        mut self,
+        mut bytes: Vec<u8>,
+        chunk: &StoredChunk,
+    ) -> Result<B, DetailedError> {
+        let key = chunk.key.clone();
+        let filling = blocking(move || {
+            if let Some(key) = key {
+                key.decrypt(&mut bytes)
+                    .map_err(|error| TransferError::Unsupported(error.to_string()))?;
+            }
+            self.buffer.rewind();
+            self.buffer.write(Stretch {
+                offset: 0,
+                bytes: &mut bytes,
+            })?;
+            Ok(self.buffer)
+        });
+        filling.await?
     }
 
     /// Reads a response to its end, or to its first fault.

@@ -60,7 +60,7 @@ impl Reader {
         chunk: &StoredChunk,
         buffer: B,
     ) -> Result<B, DetailedError> {
-        let share = self.transfer.window.share(chunk.size).await?;
+        let share = self.transfer.window.share(chunk.memory_to_fetch()).await?;
         let buffer = self.fetch(chunk, buffer).await?;
         share.finish();
         Ok(buffer)

@@ -53,7 +53,7 @@ impl Sink for StreamSink {
         let budget = self.budget.clone();
         let rest = in_task(async move {
             let chunk = piece.chunk();
-            let _memory = budget.transit(chunk.size).await?;
+            let _memory = budget.transit(chunk.memory_to_fetch()).await?;
             Ok(Box::pin(reader.fetch(chunk, buffer)).await?.spool)
         });
         Ok(Arrival {

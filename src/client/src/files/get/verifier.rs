@@ -117,6 +117,7 @@ mod tests {
             key: key.cloned(),
             offset: 0,
             size: 0,
+            shards: std::collections::BTreeMap::new(),
         }
     }
 

@@ -300,6 +300,7 @@ async fn read_back(writer: &Writer, file_id: &str, weak: WeakChunk) -> Result<Ha
         key: key.clone(),
         offset: 0,
         size,
+        shards: Default::default(),
     };
     let reader = Reader::new(&writer.transfer.files, ChunkOwner::Upload(weak.upload_id));
     // The stream holds memory of its own budget now, and must not wait for more of it.

@@ -241,6 +241,7 @@ impl PlannedPolicy {
             public: value(Setting::Public).map(|position| Setting::Public.text(Some(position))),
             is_lifecycle_rule: false,
             dry_run,
+            data_shards: None,
         }
     }
 }

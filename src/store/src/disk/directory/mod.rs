@@ -28,6 +28,7 @@ use super::totals::{Totals, TotalsByPrefix};
 use super::volume::Volume;
 use super::watchdog::Watchdog;
 use crate::chunk_id::ChunkId;
+use crate::copy_name::CopyName;
 use patrol::Patrol;
 
 /// A directory with chunks, usually on its own disk.
@@ -50,7 +51,7 @@ pub(crate) struct Directory {
 /// A chunk that a scan found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StoredChunk {
-    pub(crate) id: ChunkId,
+    pub(crate) id: CopyName,
     pub(crate) size: u64,
 }
 
@@ -61,6 +62,7 @@ pub(crate) enum Finding {
     /// The copy no longer counts.
     Damaged,
     Good {
+        /// Size of the whole chunk.
         size: u64,
     },
 }
@@ -119,7 +121,7 @@ impl Directory {
     }
 
     /// Returns true if the last attempt to verify a chunk failed.
-    pub(crate) fn is_unreadable(&self, id: ChunkId) -> bool {
+    pub(crate) fn is_unreadable(&self, id: CopyName) -> bool {
         self.bad_copies.is_unreadable(id)
     }
 
@@ -134,7 +136,7 @@ impl Directory {
     }
 
     /// Returns the size of a chunk; `None` if there is no copy that counts.
-    pub(crate) fn size_of(&self, id: ChunkId) -> Option<u64> {
+    pub(crate) fn size_of(&self, id: CopyName) -> Option<u64> {
         let Ok(Some(size)) = self.chunk_files.size(id) else {
             return None;
         };
@@ -144,13 +146,18 @@ impl Directory {
         Some(size)
     }
 
+    /// Returns the shards of a chunk that have a file here.
+    pub(crate) fn shards_of(&self, chunk: ChunkId) -> Result<Vec<CopyName>, DiskError> {
+        self.chunk_files.shards_of(chunk)
+    }
+
     /// Opens a chunk; `None` if it is not here.
-    pub(crate) fn read(&self, id: ChunkId) -> Result<Option<ChunkReader>, DiskError> {
+    pub(crate) fn read(&self, id: CopyName) -> Result<Option<ChunkReader>, DiskError> {
         self.chunk_files.read(id)
     }
 
     /// Gives a durable chunk its name, which [`Self::sync_name`] makes durable. Replaces an existing copy, which may be damaged.
-    pub(crate) fn place(&self, id: ChunkId, incoming: Incoming) -> Result<(), DiskError> {
+    pub(crate) fn place(&self, id: CopyName, incoming: Incoming) -> Result<(), DiskError> {
         self.change(id, || {
             self.chunk_files.place(id, incoming)?;
             self.bad_copies.note_replaced(id);
@@ -159,12 +166,12 @@ impl Directory {
     }
 
     /// Makes the name of a chunk durable.
-    pub(crate) fn sync_name(&self, id: ChunkId, shared: &SharedSync) -> Result<(), DiskError> {
+    pub(crate) fn sync_name(&self, id: CopyName, shared: &SharedSync) -> Result<(), DiskError> {
         self.chunk_files.sync_name(id, shared)
     }
 
     /// Deletes a chunk. Returns false if it is not here.
-    pub(crate) fn delete(&self, id: ChunkId) -> Result<bool, DiskError> {
+    pub(crate) fn delete(&self, id: CopyName) -> Result<bool, DiskError> {
         // A read-only disk refuses to delete even what it does not have.
         if self.chunk_files.size(id)?.is_none() {
             return Ok(false);
@@ -177,14 +184,14 @@ impl Directory {
     }
 
     /// Deletes a chunk that was just verified in `kept`.
-    pub(crate) fn delete_duplicate(&self, id: ChunkId, kept: &Self) -> Result<(), DiskError> {
+    pub(crate) fn delete_duplicate(&self, id: CopyName, kept: &Self) -> Result<(), DiskError> {
         kept.sync_name(id, &SharedSync::default())?;
         self.change(id, || self.chunk_files.remove_duplicate(id, &kept.chunk_files))?;
         self.sync_name(id, &SharedSync::default())
     }
 
     /// Reads a whole chunk. A bad copy stops counting, and an unreadable one that has recovered counts again.
-    pub(crate) fn verify(&self, id: ChunkId) -> Result<Finding, DiskError> {
+    pub(crate) fn verify(&self, id: CopyName) -> Result<Finding, DiskError> {
         let was_unreadable = self.is_unreadable(id);
         // A patrol or a check does not have the chunk's lock, so a good copy may have replaced the one that failed. The second
         // attempt holds the lock of the prefix, which keeps the file in place until it is rejected.
@@ -204,7 +211,7 @@ impl Directory {
     }
 
     /// Reads a whole chunk, and stops counting it if it is bad. The caller holds the lock of its prefix.
-    fn verify_or_reject(&self, id: ChunkId) -> Result<Option<u64>, DiskError> {
+    fn verify_or_reject(&self, id: CopyName) -> Result<Option<u64>, DiskError> {
         // Taken first, so that a file that an operator repairs during the read gets another attempt.
         let revision = self.chunk_files.revision(id);
         let error = match self.chunk_files.verify(id) {
@@ -223,7 +230,7 @@ impl Directory {
     }
 
     /// Logs and counts a copy that has just stopped counting.
-    fn report_rejection(&self, id: ChunkId, error: &DiskError) -> Finding {
+    fn report_rejection(&self, id: CopyName, error: &DiskError) -> Finding {
         if error.is_forbidden() {
             // A reported removal would make the coordinator forget the copy. After an inventory, it only misses it.
             self.state.note_news();
@@ -236,7 +243,7 @@ impl Directory {
     }
 
     /// Stops counting a copy that stays in place. The caller holds the lock of its prefix.
-    fn note_unreadable(&self, id: ChunkId, error: &DiskError, revision: Option<u64>) {
+    fn note_unreadable(&self, id: CopyName, error: &DiskError, revision: Option<u64>) {
         let cause = if error.is_forbidden() {
             Cause::Forbidden
         } else {
@@ -251,7 +258,7 @@ impl Directory {
 
     /// Changes a chunk's file or its entry among the bad copies, and keeps the totals correct. The lock of the prefix keeps a scan
     /// from seeing half of the change.
-    fn change<T>(&self, id: ChunkId, change: impl FnOnce() -> T) -> T {
+    fn change<T>(&self, id: CopyName, change: impl FnOnce() -> T) -> T {
         let _unchanging = self.totals.lock(id.prefix());
         let before = self.size_of(id);
         let result = change();

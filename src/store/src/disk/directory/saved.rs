@@ -3,7 +3,7 @@
 use std::io;
 
 use super::Directory;
-use crate::chunk_id::ChunkId;
+use crate::copy_name::CopyName;
 use crate::disk::error::DiskError;
 use crate::disk::file_system::optional;
 
@@ -17,7 +17,7 @@ const UNREADABLE: &str = "unreadable";
 const MAX_UNREADABLE_BYTES: u64 = 1 << 20;
 
 impl Directory {
-    /// Returns the [position](ChunkId::position) at which the scrub continues; `None` if it is unknown.
+    /// Returns the [position](crate::chunk_id::ChunkId::position) at which the scrub continues; `None` if it is unknown.
     pub(crate) fn scrub_position(&self) -> Option<u16> {
         self.read_scrub::<4>(POSITION_OFFSET)?.try_into().ok()
     }
@@ -36,7 +36,7 @@ impl Directory {
             tracing::warn!(%error, "Cannot read the list of bad chunks; the scrub will find them again");
             String::new()
         });
-        let ids: Vec<ChunkId> = text.lines().filter_map(|id| id.parse().ok()).collect();
+        let ids: Vec<CopyName> = text.lines().filter_map(|id| id.parse().ok()).collect();
         self.bad_copies.restore(ids);
         self.patrol.lock().saved_bad_copies = text;
     }

@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use super::{Directory, StoredChunk};
-use crate::chunk_id::ChunkId;
+use crate::copy_name::CopyName;
 use crate::disk::error::DiskError;
 use crate::disk::totals::Totals;
 
@@ -19,7 +19,7 @@ impl Directory {
     }
 
     /// Lists the chunks to scrub whose ids begin with this byte. Unreadable ones get another attempt.
-    pub(crate) fn to_scrub(&self, prefix: u8) -> Result<Vec<ChunkId>, DiskError> {
+    pub(crate) fn to_scrub(&self, prefix: u8) -> Result<Vec<CopyName>, DiskError> {
         let mut ids: Vec<_> = self.scan(prefix)?.iter().map(|chunk| chunk.id).collect();
         ids.extend(self.bad_copies.unreadable_in(prefix));
         Ok(ids)

@@ -101,9 +101,11 @@ async fn verify(own_copy: Option<Vec<u8>>, holder: &str, is_audit: bool, size: u
         sources: vec![Source {
             node_id: holder.to_owned(),
             address: format!("http://{holder}"),
+            shard: String::new(),
         }],
         deadline: 0,
         is_audit,
+        shard: String::new(),
     };
     let begin_by = Instant::now() + Duration::from_secs(600);
     let result = Verifier::new().verify(&node, id, &task, begin_by).await.unwrap();
