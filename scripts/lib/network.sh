@@ -120,13 +120,15 @@ start_network() {
     step "Starting a coordinator and $1 storage nodes in $ZONES zones"
     start_coordinator LOG_LEVEL=info "${@:2}"
     local number
-    for ((number = 1; number <= $1; number++)); do
-        launch "store-$number" "$bin/store" --coordinator "http://127.0.0.1:$GRPC_PORT" --data "store-$number" \
-            --listen "127.0.0.1:$(store_port "$number")" --id "store-$number" --zone "zone-$(((number - 1) % ZONES + 1))" \
-            --host "host-$number"
-        store_pids[number]=$!
-        wait_for "store-$number" $! Registered
-    done
+    for ((number = 1; number <= $1; number++)); do start_store "$number"; done
+}
+
+# Starts the storage node with this number.
+start_store() {
+    launch "store-$1" "$bin/store" --coordinator "http://127.0.0.1:$GRPC_PORT" --data "store-$1" \
+        --listen "127.0.0.1:$(store_port "$1")" --id "store-$1" --zone "zone-$((($1 - 1) % ZONES + 1))" --host "host-$1"
+    store_pids[$1]=$!
+    wait_for "store-$1" $! Registered
 }
 
 start_gateway() {

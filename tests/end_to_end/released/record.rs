@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
+use zephyrfs_proto::coordinator::{HeldChunk, ReportChunksRequest};
 use zephyrfs_tests::{PostgresServer, Rest, TestNode, until};
 
 use super::release::{KEYED_PATH, Release, Rows, answers, run_command, send_keyed, settings_file, start};
@@ -176,6 +177,32 @@ async fn fill_below_policy(rest: &Rest) {
     );
 }
 
+/// Creates a policy with data shards, and a file whose chunk has them.
+async fn fill_with_shards(node: &TestNode) {
+    let (rest, chunk, size) = (node.rest(), blake3::hash(b"coded").to_string(), 1 << 20);
+    let policy = json!({"prefix": "shards-", "copies": 2, "data_shards": 2});
+    send(&rest, "POST", "/policies", policy).await;
+    let chunks = json!([{"chunk_id": chunk, "hash": chunk, "size": size, "index": 0}]);
+    let file = json!({"file_id": "shards-file", "file_name": "f", "file_size": size, "file_hash": chunk, "chunks": chunks});
+    send(&rest, "POST", "/files/register", file).await;
+    for index in 0..4 {
+        let held = HeldChunk {
+            chunk_id: chunk.clone(),
+            size,
+            shard: format!("2-{index}"),
+            ..HeldChunk::default()
+        };
+        let report = ReportChunksRequest {
+            node_id: format!("n{}", index + 1),
+            chunks: vec![held],
+            ..ReportChunksRequest::default()
+        };
+        node.grpc().await.report_chunks(report).await.unwrap();
+    }
+    let found = rest.get(&format!("/api/v1/chunks/{chunk}")).await.body;
+    assert!(found.to_string().contains("2-3"), "{found}");
+}
+
 /// Creates a token with a prefix, a revoked certificate, a key for tickets and a restored file.
 async fn fill_for_permissions(rest: &Rest) {
     send(
@@ -324,6 +351,7 @@ async fn record_release() {
     let mut node = TestNode::start_with(&CLOCK, &arguments).await;
     node.register_nodes(9).await;
     fill(&node.rest()).await;
+    fill_with_shards(&node).await;
     assert_eq!(node.stop().await, Some(0));
 
     // With these settings, nothing changes rows in the background.

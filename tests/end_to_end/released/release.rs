@@ -95,7 +95,8 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 24] = [
+const ADDED_FIELDS: [&str; 25] = [
+    "data_shards",
     "uses_left",
     "public",
     "is_lifecycle_rule",

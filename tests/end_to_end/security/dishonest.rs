@@ -55,6 +55,8 @@ async fn files_of_others_stay_intact_and_secret() {
                 chunk_id: hash(CONTENTS.choose(random).unwrap()),
                 hash: "0".to_owned(),
                 size: 1,
+                is_new_shard: false,
+                shard: String::new(),
             }];
             grpc.report_chunks(wire::ReportChunksRequest {
                 node_id: "n1".to_owned(),

@@ -10,6 +10,7 @@ mod own_certificate;
 mod policies;
 mod provider;
 mod roles;
+mod shards;
 mod shell;
 mod storage_nodes;
 mod targets;

@@ -16,6 +16,7 @@ mod partial_reads;
 mod protection;
 mod released_client;
 mod released_servers;
+mod shards;
 mod shortcuts;
 mod slow_networks;
 mod stories;

@@ -25,7 +25,7 @@ impl StorageNetwork {
     }
 
     /// Returns a moment after all earlier commands, and before all later ones.
-    async fn present_moment(&self) -> String {
+    pub(super) async fn present_moment(&self) -> String {
         let now = async || {
             let page = self.rest().get("/api/v1/folder?at=0s&with_later=true").await.body;
             page["at"].as_str().unwrap().to_owned()

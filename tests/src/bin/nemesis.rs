@@ -28,6 +28,9 @@ struct Arguments {
     /// Draw all kinds of events; this is the default
     #[arg(long, requires = "storage")]
     all: bool,
+    /// Turn coding on in every story
+    #[arg(long, requires = "storage")]
+    coding: bool,
 }
 
 #[tokio::main]
@@ -38,6 +41,7 @@ async fn main() {
         faults,
         storage,
         all: _,
+        coding,
     } = Arguments::parse();
     let began = Instant::now();
     let mut runs = 0_usize;
@@ -45,7 +49,11 @@ async fn main() {
         let seed_of_run = seed.unwrap_or_else(|| rand::random::<u64>() >> 16);
         println!("seed {seed_of_run}, {faults} faults:");
         if let Some(engine) = storage {
-            let report = storage::play(&storage::plan(seed_of_run, &Kind::all(), faults), engine).await;
+            let mut plan = storage::plan(seed_of_run, &Kind::all(), faults);
+            if coding {
+                plan = plan.with_shards();
+            }
+            let report = storage::play(&plan, engine).await;
             println!(
                 "{} files stored and {} read under {:?}",
                 report.stored, report.read, report.happened

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 use zephyrfs_client::Client;
 use zephyrfs_service::Settings;
-use zephyrfs_testkit::story::{self, CHUNK, Dice, Kind, NodeTruth, Plan, Report, SCRUB, Work, World};
+use zephyrfs_testkit::story::{self, CHUNK, Dice, Files, Kind, NodeTruth, Plan, Report, SCRUB, Work, World};
 
 use crate::binary::command;
 use crate::store::chunks_in;
@@ -138,13 +138,19 @@ impl Node {
     }
 }
 
-/// Returns the hashes of the chunk files on a disk.
-fn contents(disk: &Path) -> Vec<String> {
+/// Returns the files of chunks and shards on a disk.
+fn files(disk: &Path) -> Files {
     // The node may delete a file after it was listed.
-    let files = chunks_in(disk)
-        .into_values()
-        .filter_map(|path| fs::read(path).ok());
-    files.map(|content| story::hash(&content)).collect()
+    let read = |(name, path)| Some((name, fs::read(path).ok()?));
+    chunks_in(disk).into_iter().filter_map(read).collect()
+}
+
+/// Returns the hashes of their chunks.
+fn contents(disk: &Path) -> Vec<String> {
+    files(disk)
+        .iter()
+        .map(|(name, content)| story::chunk_of(name, content))
+        .collect()
 }
 
 impl Processes {
@@ -165,7 +171,12 @@ impl Processes {
         ];
         let times = times.map(|(key, time)| format!("coordinator.{key}={}ms", time.as_millis()));
         let factor = format!("coordinator.replication_factor={}", policy.replication_factor);
-        let settings: Vec<_> = times.iter().chain([&factor]).map(String::as_str).collect();
+        let coded = format!("limits.min_coded_chunk_size={CHUNK}");
+        let settings: Vec<_> = times
+            .iter()
+            .chain([&factor, &coded])
+            .map(String::as_str)
+            .collect();
         for name in self.cluster.names() {
             let replica = self.cluster.replica_mut(&name);
             replica.set_program(None, &settings);
@@ -260,17 +271,21 @@ impl World for Processes {
     fn truth(&self) -> Vec<NodeTruth> {
         let look = |node: &Node| {
             let disks = [node.store.disk(0), node.away()];
-            NodeTruth {
+            let truth = NodeTruth {
                 id: node.store.id().to_owned(),
-                chunks: disks
+                is_serving: node.fault.is_none() && node.store.is_registered(),
+                ..NodeTruth::default()
+            };
+            (
+                truth,
+                disks
                     .iter()
                     .filter(|_| !node.is_lost())
-                    .flat_map(|disk| contents(disk))
+                    .flat_map(|disk| files(disk))
                     .collect(),
-                is_serving: node.fault.is_none() && node.store.is_registered(),
-            }
+            )
         };
-        self.nodes.iter().map(look).collect()
+        story::decode_disks(self.nodes.iter().map(look).collect())
     }
 
     fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()> {
@@ -333,14 +348,14 @@ impl World for Processes {
                 if node.fault.is_none() {
                     node.store.freeze().await;
                 }
-                for path in node.store.chunks().values() {
+                for (name, path) in &node.store.chunks() {
                     let content = fs::read(path).unwrap();
                     match story::damage(kind, content.clone(), dice) {
                         Some(same) if same == content => continue,
                         Some(other) => fs::write(path, other).unwrap(),
                         None => fs::remove_file(path).unwrap(),
                     }
-                    self.destroyed.push(story::hash(&content));
+                    self.destroyed.push(story::chunk_of(name, &content));
                 }
                 if node.fault.is_none() {
                     node.store.thaw().await;

@@ -15,12 +15,12 @@ use zephyrfs_core::command::{
 use zephyrfs_core::envelope::Idempotency;
 use zephyrfs_core::id::{FileId, NodeId, Stage};
 use zephyrfs_core::row::capability::{
-    AWAY_FOR, CHUNKS_HTTP, DISK_FAULT, INCARNATION, REGISTRATION, TRAFFIC, TRAFFIC_RESERVE, UPLOAD_RATE,
-    VERIFIES,
+    AWAY_FOR, CHUNKS_HTTP, DISK_FAULT, INCARNATION, REGISTRATION, SHARDS, TRAFFIC, TRAFFIC_RESERVE,
+    UPLOAD_RATE, VERIFIES,
 };
 use zephyrfs_core::row::{
-    AfterDrain, Attributes, DataSettings, DiskFault, FileKind, Fingerprint, Metadata, NodeStats, TaskReason,
-    TokenKind,
+    AfterDrain, Attributes, DataSettings, DiskFault, FileKind, Fingerprint, Form, Metadata, NodeStats, Shard,
+    TaskReason, TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 
@@ -254,6 +254,8 @@ fn change_policy() -> impl Strategy<Value = Action> {
             requires_encryption: None,
             public: None,
             is_lifecycle_rule: false,
+            // Not drawn, so that most policies have the same one.
+            data_shards: copies.map(|copies| copies.filter(|copies| *copies > 1).map(|_| 2)),
             expire_after,
             keep_deleted,
             quota,
@@ -302,6 +304,7 @@ pub(super) fn register_node() -> impl Strategy<Value = Action> {
         vec![
             (CHUNKS_HTTP, "1"),
             (VERIFIES, "1"),
+            (SHARDS, "1"),
             (INCARNATION, incarnation),
             (REGISTRATION, "1"),
         ]
@@ -673,8 +676,11 @@ fn record_inventory() -> impl Strategy<Value = Action> {
         some_chunk(),
         prop_oneof![9 => Just(0_u8), 1 => Just(1)],
         any::<bool>(),
+        prop_oneof![4 => Just(Form::Whole), 1 => shard().prop_map(Form::Split), 2 => shard().prop_map(Form::Shard)],
     )
-        .prop_map(|(number, content, known)| HeldChunk {
+        .prop_map(|(number, content, known, form)| HeldChunk {
+            form,
+            is_new_shard: false,
             chunk: if known { chunk(number) } else { chunk(number + 7) },
             hash: format!("{content:02x}").into(),
             size: ByteSize::new(0),
@@ -709,15 +715,27 @@ fn record_inventory() -> impl Strategy<Value = Action> {
         })
 }
 
+fn shard() -> impl Strategy<Value = Shard> {
+    (0..3_u8).prop_map(|index| Shard { data: 2, index })
+}
+
 fn assign_replicas() -> impl Strategy<Value = Action> {
-    let others = (option::of(node()), option::of(node()));
-    let copy = (some_chunk(), node(), others).prop_map(|(number, target, (source, replaces))| CopyPlan {
-        chunk: chunk(number),
-        target,
-        reason: TaskReason::FewCopies,
-        source,
-        replaces,
-    });
+    let others = (
+        option::of(node()),
+        option::of(node()),
+        option::weighted(0.2, Just(2)),
+    );
+    let copy =
+        (some_chunk(), node(), others).prop_map(|(number, target, (source, replaces, data_shards))| {
+            CopyPlan {
+                data_shards,
+                chunk: chunk(number),
+                target,
+                reason: TaskReason::FewCopies,
+                source,
+                replaces,
+            }
+        });
     (vec(copy, 1..6), 1..5_u32, span()).prop_map(|(copies, wanted, time)| {
         Action::Command(Command::AssignReplicas(AssignReplicas { copies, wanted, time }))
     })

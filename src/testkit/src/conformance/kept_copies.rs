@@ -6,7 +6,7 @@ use zephyrfs_core::command::{Command, LocationChange};
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::row::{ChunkRow, ClusterRow, CopyState, Row};
 
-/// Checks that every chunk that had a stored copy, and belongs to a file before and after the command, still has one.
+/// Checks that every chunk that its stored copies could restore, and that belongs to a file before and after the command, still can be.
 ///
 /// Two cases are exempt: the node itself reports that it has no copy, and the id of the chunk now stands for other
 /// content. In the first case, the chunk must remember that it was stored.
@@ -36,11 +36,10 @@ pub(super) fn check(
                 && new.state_on(&inventory.node) == Some(CopyState::Missing)
                 && cluster.is_some_and(|cluster| cluster.predates_tracking(old.created_at)));
         let was_stored = old.was_stored() || is_old_loss;
-        if new.is_referenced() && new.is_lost != (was_stored && stored(new).next().is_none()) {
+        if new.is_referenced() && new.is_lost != (was_stored && new.stored_strength() == 0) {
             return Err(format!("is_lost of {id} is wrong: {new:?} follows {old:?}"));
         }
-        let gone = stored(old).any(|node| !stored(new).any(|left| left == node));
-        if gone && !is_node_report && new.is_referenced() && stored(new).next().is_none() {
+        if old.stored_strength() > 0 && !is_node_report && new.is_referenced() && new.stored_strength() == 0 {
             return Err(format!(
                 "the command removed the last stored copy of {id}: {new:?}"
             ));
@@ -54,12 +53,4 @@ fn chunks(rows: &[Row]) -> impl Iterator<Item = (&ChunkId, &ChunkRow)> {
         Row::Chunk(id, chunk) => Some((id, chunk)),
         _ => None,
     })
-}
-
-fn stored(chunk: &ChunkRow) -> impl Iterator<Item = &zephyrfs_core::id::NodeId> {
-    chunk
-        .replicas
-        .iter()
-        .filter(|replica| replica.state == CopyState::Stored)
-        .map(|replica| &replica.node)
 }

@@ -15,7 +15,7 @@ use zephyrfs_core::command::{
 use zephyrfs_core::envelope::{Envelope, Idempotency, Proposal};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId, TaskId};
 use zephyrfs_core::model::Model;
-use zephyrfs_core::row::{ChunkCopy, Row, TaskKind, TaskReason};
+use zephyrfs_core::row::{ChunkCopy, Form, Row, TaskKind, TaskReason};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Millis, Timestamp};
 
 use super::actions::{self, Action};
@@ -262,6 +262,8 @@ fn confirm_all(node: NodeId, size: Option<ByteSize>, model: &Model) -> Command {
         chunk: id.clone(),
         hash: row.hash.clone(),
         size: size.unwrap_or(row.size),
+        form: Form::Whole,
+        is_new_shard: false,
     });
     Command::RecordInventory(RecordInventory {
         node,
@@ -339,6 +341,8 @@ fn record_verifications(
         bad: bad.to_vec(),
         unreachable: unreachable.to_vec(),
         causes: Vec::new(),
+        refuted: Vec::new(),
+        shards: Vec::new(),
     });
     Command::RecordVerifications(RecordVerifications {
         node: tasks()

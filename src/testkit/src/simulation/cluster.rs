@@ -21,6 +21,7 @@ use zephyrfs_service::{IdSource, Limits, Service, Settings};
 
 use super::engine::{MemoryEngine, REPLICAS, Shared};
 use super::network::{Network, Process};
+use crate::story::CHUNK;
 
 pub(super) struct Cluster {
     name: &'static str,
@@ -82,7 +83,10 @@ impl Cluster {
             IdSource::from_fn(move || random.draw(|random| random.random())).with_key_seed(key_seed.into());
         let service = Arc::new(Service::new(
             Arc::clone(&engine),
-            Limits::default(),
+            Limits {
+                min_coded_chunk_size: CHUNK as u64,
+                ..Limits::default()
+            },
             self.policy.clone(),
             Location::Directory("unused".into()),
             ids,

@@ -86,6 +86,20 @@ pub fn histories(few: u64) -> impl Iterator<Item = Sequence> {
         Kind::ClockJump,
         Kind::Restore,
     ];
+    let coded = |seed| {
+        let kinds = [
+            Kind::ChangeCoding,
+            Kind::FalseShards,
+            Kind::DeadNode,
+            Kind::CutPower,
+            Kind::Drain,
+        ];
+        simulate(&Plan {
+            has_default_delays: false,
+            ..Plan::random(seed, &kinds, EVENTS / 3)
+        })
+        .1
+    };
     (0..count)
         .flat_map(move |seed| {
             simulate(&Plan {
@@ -95,5 +109,6 @@ pub fn histories(few: u64) -> impl Iterator<Item = Sequence> {
             })
             .1
         })
+        .chain((0..count.div_ceil(4)).flat_map(coded))
         .map(Sequence::new)
 }

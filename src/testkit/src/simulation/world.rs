@@ -1,6 +1,6 @@
 //! The simulated machines, and what each fault does to them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -25,7 +25,8 @@ use super::foreign::{Foreign, ForeignNode};
 use super::network::{Network, OPERATOR, Process, private_host};
 use crate::disks::{Disk, Machine};
 use crate::story::{
-    AWAY, CHUNK, Dice, Kind, LARGE_CHUNK, NodeTruth, Plan, SCRUB, Work, World, chunk_size, damage, hash,
+    AWAY, CHUNK, Dice, Kind, LARGE_CHUNK, NodeTruth, Plan, SCRUB, Work, World, chunk_size, damage,
+    decode_disks, falsify,
 };
 
 /// Time in which the tasks of a killed process end.
@@ -61,6 +62,8 @@ struct Node {
     image: Option<Disk>,
     /// The node that the current fault has added.
     companion: Option<usize>,
+    /// The files that the current fault has falsified, with their names.
+    false_shards: Vec<(Disk, String, Vec<u8>)>,
 }
 
 /// Returns the limits that the owner of a node sets during an event.
@@ -194,6 +197,7 @@ impl Simulation {
             fault: None,
             image: None,
             companion: None,
+            false_shards: Vec::new(),
         });
         self.launch(number);
         number
@@ -406,6 +410,14 @@ impl Simulation {
                     disk.set_chunk(&id, damage(kind, content, dice));
                 }
             }
+            Kind::FalseShards => {
+                for (name, file) in disk.chunks() {
+                    if let Some(other) = falsify(&name, &file, dice).filter(|_| dice.random()) {
+                        disk.set_chunk(&name, Some(other.clone()));
+                        node.false_shards.push((disk.clone(), name, other));
+                    }
+                }
+            }
             Kind::HungDisk => disk.state().hangs = true,
             Kind::ReadErrors => disk.state().has_bad_sectors = true,
             Kind::FullDisk => disk.state().is_full = true,
@@ -484,6 +496,13 @@ impl Simulation {
         }
         let node = &mut self.nodes[number];
         node.fault = None;
+        // Audits are samples, so they would take longer than a story. What they have not found becomes ordinary damage.
+        for (disk, name, mut file) in node.false_shards.drain(..) {
+            if disk.chunks().get(&name) == Some(&file) {
+                file[0] = file[0].wrapping_add(128);
+                disk.set_chunk(&name, Some(file));
+            }
+        }
         self.network.set(kind, &node.id, false);
         let Some(disk) = node.disks.first().cloned().flatten() else {
             return;
@@ -555,22 +574,20 @@ impl World for Simulation {
                         | Kind::OtherCluster
                 )
             );
-            NodeTruth {
+            let truth = NodeTruth {
                 id: node.id.clone(),
-                chunks: disks
-                    .flat_map(Disk::chunks)
-                    .map(|(_, content)| hash(&content))
-                    .collect(),
                 is_serving: node.origin == Kind::NewNode
                     && !is_astray
                     && node.disks.iter().any(Option::is_some)
                     && self.network.reaches(&node.id),
-            }
+                ..NodeTruth::default()
+            };
+            (truth, disks.flat_map(Disk::chunks).collect())
         };
-        self.nodes.iter().map(look).collect()
+        decode_disks(self.nodes.iter().map(look).collect())
     }
 
-    fn readable(&self) -> Vec<BTreeSet<String>> {
+    fn readable(&self) -> Vec<NodeTruth> {
         let look = |node: &Node| {
             let mounted = (0..node.disks.len()).map(|point| node.machine.disk(point));
             let works = |disk: &Disk| {
@@ -583,12 +600,12 @@ impl World for Simulation {
                     && node.fault != Some(Kind::NoTraffic)
                     && self.network.reaches(&node.id)
             });
-            disks
-                .flat_map(|disk| disk.chunks().into_values())
-                .map(|content| hash(&content))
-                .collect()
+            (
+                NodeTruth::default(),
+                disks.flat_map(|disk| disk.chunks()).collect(),
+            )
         };
-        self.nodes.iter().map(look).collect()
+        decode_disks(self.nodes.iter().map(look).collect())
     }
 
     fn sent_bytes(&self) -> Vec<u64> {
@@ -645,6 +662,13 @@ impl World for Simulation {
         }
         let files = self.files();
         Box::pin(async move { files.get_bytes(&id).await.map_err(|error| error.to_string()) })
+    }
+
+    fn get_without_shards(&self, id: String) -> Option<Work<Vec<u8>>> {
+        let client = self.foreign(&self.cluster, "client");
+        Some(Box::pin(async move {
+            client.get(&id).await.map_err(|error| error.to_string())
+        }))
     }
 
     async fn set_factor(&mut self, factor: u32) {

@@ -12,7 +12,7 @@ use zephyrfs_client::{ClientError, Request, RetrySafety, StatusCode};
 
 use super::ledger::Version;
 use super::recovery::text;
-use super::{CHUNK, Dice, Finding, Kind, LARGE_CHUNK, Property, Story, TIMEOUT, World, hash};
+use super::{CHUNK, Dice, Finding, Kind, LARGE_CHUNK, Property, Story, TIMEOUT, World, hash, strength};
 
 /// An upload that takes more heartbeat intervals is killed.
 const MAX_UPLOAD: u32 = 200;
@@ -274,11 +274,7 @@ impl<W: World> Story<'_, W> {
             tokio::time::sleep(self.beat / 2).await;
         }
         let (versions, nodes) = (&self.ledger.files[id], self.world.truth());
-        let is_served = |chunk| {
-            nodes
-                .iter()
-                .any(|node| node.is_serving && node.chunks.contains(chunk))
-        };
+        let is_served = |chunk: &String| strength(nodes.iter().filter(|node| node.is_serving), chunk) > 0;
         let is_cut_off = self
             .faults
             .iter()
@@ -293,5 +289,25 @@ impl<W: World> Story<'_, W> {
             Err(error) => self.note(format!("{id} is unavailable: {error:.200}")),
         }
         Ok(())
+    }
+
+    /// Reads a file that has recovered, as a client that knows no shards.
+    pub(super) async fn check_readable_without_shards(&self, id: &str) -> Result<(), Finding> {
+        let (version, nodes) = (&self.ledger.files[id][0], self.world.readable());
+        let is_coded = |chunk: &String| nodes.iter().any(|node| node.shards.contains_key(chunk));
+        let is_served = |chunk: &String| strength(&nodes, chunk) > 0;
+        if !version.chunks.iter().any(is_coded) || !version.chunks.iter().all(is_served) {
+            return Ok(());
+        }
+        let Some(reading) = self.world.get_without_shards(id.to_owned()) else {
+            return Ok(());
+        };
+        match reading.await {
+            Ok(content) if content == version.content => Ok(()),
+            Ok(_) => Property::Readable.fails("an old client gets wrong content", id),
+            Err(error) => {
+                Property::Readable.fails("an old client cannot read a file", format!("{id}: {error}"))
+            }
+        }
     }
 }

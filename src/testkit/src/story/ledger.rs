@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{Finding, NodeTruth, Property, chunk_size, hash};
+use super::{Finding, NodeTruth, Property, chunk_size, hash, strength};
 
-/// Number of nodes with a good copy, by the hash of the chunk.
+/// Strength of each chunk that can be read, by its hash.
 pub(super) type Copies = BTreeMap<String, usize>;
 
 pub(super) fn count_copies(nodes: &[NodeTruth]) -> Copies {
@@ -16,6 +16,13 @@ pub(super) fn count_copies(nodes: &[NodeTruth]) -> Copies {
     for chunk in nodes.iter().flat_map(|node| &node.chunks) {
         *copies.entry(chunk.clone()).or_default() += 1;
     }
+    let coded: BTreeSet<_> = nodes.iter().flat_map(|node| node.shards.keys()).collect();
+    copies.extend(
+        coded
+            .into_iter()
+            .map(|chunk| (chunk.clone(), strength(nodes, chunk))),
+    );
+    copies.retain(|_, strength| *strength > 0);
     copies
 }
 
@@ -83,6 +90,19 @@ impl Ledger {
             if !after.contains_key(chunk) {
                 self.lost.insert(chunk.clone());
             }
+        }
+    }
+
+    /// Records the chunks of which a fault has destroyed a file that does not show in their strength, such as a shard before a cut.
+    pub(super) fn excuse_shards(&mut self, before: &[NodeTruth], after: &[NodeTruth]) {
+        for (before, after) in before.iter().zip(after) {
+            let coded = before.shards.iter();
+            let hit = coded.filter(|(chunk, shards)| {
+                after.shards.get(*chunk) != Some(shards)
+                    || before.chunks.contains(*chunk) && !after.chunks.contains(*chunk)
+            });
+            self.damaged
+                .extend(hit.map(|(chunk, _)| (chunk.clone(), Instant::now())));
         }
     }
 

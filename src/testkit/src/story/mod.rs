@@ -5,6 +5,7 @@ mod ledger;
 mod plan;
 mod policies;
 mod recovery;
+mod shards;
 mod truthful;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,11 +18,13 @@ use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep_until};
 use zephyrfs_client::{Client, ClientError, Request, RetrySafety};
+use zephyrfs_coding::Shard;
 use zephyrfs_service::Settings;
 
 use clients::Clients;
 use ledger::{Ledger, count_copies};
 pub use plan::{Dice, Event, Kind, Plan};
+pub use shards::{Files, chunk_of, decode_disks, falsify, strength};
 
 /// Size of most chunks in bytes.
 pub const CHUNK: usize = 256;
@@ -60,19 +63,18 @@ pub trait World {
     fn operator(&self) -> &Client;
     /// Looks at the disks of all nodes, without the product's help.
     fn truth(&self) -> Vec<NodeTruth>;
-    /// Returns for each node the chunks that a client could read from it now.
-    fn readable(&self) -> Vec<BTreeSet<String>> {
-        self.truth()
-            .into_iter()
-            .map(|node| {
-                if node.is_serving {
-                    node.chunks
-                } else {
-                    BTreeSet::new()
-                }
-            })
-            .collect()
+    /// Returns for each node what a client could read from it now.
+    fn readable(&self) -> Vec<NodeTruth> {
+        let if_serving = |node: NodeTruth| {
+            if node.is_serving {
+                node
+            } else {
+                NodeTruth::default()
+            }
+        };
+        self.truth().into_iter().map(if_serving).collect()
     }
+
     /// Returns the bytes that each node has sent so far; empty if this world does not count them.
     fn sent_bytes(&self) -> Vec<u64> {
         Vec::new()
@@ -83,6 +85,11 @@ pub trait World {
     fn put_stream(&self, id: String, content: Bytes, durability: usize) -> Work<()>;
     /// Reads a file.
     fn get(&self, id: String) -> Work<Vec<u8>>;
+    /// Reads a file as a client that knows no shards; `None` if this world has no such client.
+    fn get_without_shards(&self, _id: String) -> Option<Work<Vec<u8>>> {
+        None
+    }
+
     /// Restarts the coordinators with another replication factor.
     async fn set_factor(&mut self, factor: u32);
     /// Begins a fault. Returns false if it is impossible now.
@@ -103,14 +110,28 @@ pub struct NodeTruth {
     pub id: String,
     /// Hashes of the content of its chunk files, also on disks that are away.
     pub chunks: BTreeSet<String>,
+    /// Its good shards, likewise, by the hash of their chunk.
+    pub shards: BTreeMap<String, BTreeSet<Shard>>,
     /// It runs, has all these chunks mounted, and can be reached.
     pub is_serving: bool,
+}
+
+impl NodeTruth {
+    /// Returns true if it has a good copy of a chunk, whole or as a shard.
+    pub fn holds(&self, chunk: &str) -> bool {
+        self.chunks.contains(chunk) || self.shards.contains_key(chunk)
+    }
+
+    /// Returns the chunks that it holds.
+    pub fn held(&self) -> impl Iterator<Item = &String> {
+        self.chunks.iter().chain(self.shards.keys())
+    }
 }
 
 /// A promise of the product.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Property {
-    /// No deletion, and no "can be switched off", takes the last good copy of acknowledged data.
+    /// No deletion, no cut and no "can be switched off" makes acknowledged data unreadable or weaker.
     Safe,
     /// After a scrub and an inventory, reported copies and health match the disks.
     Honest,
@@ -322,8 +343,8 @@ impl<W: World> Story<'_, W> {
             return Ok(());
         }
         // Audits read only chunks that files need.
-        let chunks = &self.world.truth()[node].chunks;
-        if kind == Kind::Unreachable && !self.ledger.needed().any(|chunk| chunks.contains(chunk)) {
+        let truth = &self.world.truth()[node];
+        if kind == Kind::Unreachable && !self.ledger.needed().any(|chunk| truth.holds(chunk)) {
             return Ok(());
         }
         let problems = &self.ask(&["repair"]).await?["problems"];
@@ -386,6 +407,8 @@ impl<W: World> Story<'_, W> {
                 true
             }
             Kind::ChangePolicy => self.change_policy(dice).await,
+            Kind::ChangeCoding => self.change_coding(dice).await,
+            Kind::CutPower => self.cut_power_during_a_cut(lasts, dice).await?,
             _ if kind.is_action() => self.begin_client(kind, dice).await?,
             _ => self.begin_fault(kind, node, lasts, dice).await,
         })
@@ -409,7 +432,9 @@ impl<W: World> Story<'_, W> {
         if !self.world.begin(kind, node, dice).await {
             return false;
         }
-        let (mut had, has) = (count_copies(&before), count_copies(&self.world.truth()));
+        let after = self.world.truth();
+        self.ledger.excuse_shards(&before, &after);
+        let (mut had, has) = (count_copies(&before), count_copies(&after));
         for chunk in self.world.take_destroyed() {
             let left = has.get(&chunk).copied().unwrap_or_default();
             had.insert(chunk, left + 1);
@@ -469,9 +494,11 @@ impl<W: World> Story<'_, W> {
                 }
             }
         }
-        let before = count_copies(&self.world.truth());
+        let before = self.world.truth();
         self.world.end(kind, node).await;
-        self.ledger.excuse(&before, &count_copies(&self.world.truth()));
+        let after = self.world.truth();
+        self.ledger.excuse_shards(&before, &after);
+        self.ledger.excuse(&count_copies(&before), &count_copies(&after));
         self.note(format!("end of {}", describe(kind, node)));
     }
 

@@ -78,6 +78,8 @@ pub enum Kind {
     NoTraffic,
     /// Each large chunk of a node changes a byte, and for a while the node passes all challenges on to other holders
     Cheater,
+    /// Some shards of a node change a byte and keep a valid checksum for a while, so only other nodes can find that
+    FalseShards,
     /// A node joins that confirms copies without making them
     FalseClaims,
     /// A node joins that never confirms, ignores tasks and changes its id
@@ -140,6 +142,10 @@ pub enum Kind {
     ChangeFactor,
     /// A policy for some files is set or removed
     ChangePolicy,
+    /// Coding is turned on, changed or turned off for some files
+    ChangeCoding,
+    /// A node loses its power as it cuts a whole copy down to its shard
+    CutPower,
     /// An operator keeps unknown chunks
     Keep,
     /// An operator approves the deletion of unknown chunks
@@ -164,6 +170,11 @@ impl Kind {
     /// Returns all kinds.
     pub fn all() -> Vec<Self> {
         Self::value_variants().to_vec()
+    }
+
+    /// Returns true if the event needs chunks with shards, or creates them.
+    pub const fn is_about_shards(self) -> bool {
+        matches!(self, Self::FalseShards | Self::ChangeCoding | Self::CutPower)
     }
 
     /// Returns true if no other event of such a kind can affect the same node until this one ends.
@@ -234,6 +245,7 @@ impl Plan {
         let mut dice = Dice::seed_from_u64(seed);
         let examines = kinds.contains(&Kind::Examine);
         let may_have_homes = kinds.contains(&Kind::ClosedHome);
+        let may_have_shards = kinds.contains(&Kind::ChangeCoding);
         let variety = dice.random_range(3..=10);
         let kinds: Vec<_> = kinds
             .sample(&mut dice, variety)
@@ -260,7 +272,7 @@ impl Plan {
                 seed: dice.random(),
             }
         });
-        Self {
+        let plan = Self {
             events: events.collect(),
             seed,
             nodes: dice.random_range(3..=7),
@@ -269,6 +281,36 @@ impl Plan {
             is_foreign: dice.random_ratio(1, 6),
             has_default_delays: dice.random_ratio(1, 50),
             has_homes: kinds.contains(&Kind::ClosedHome) || may_have_homes && dice.random_ratio(1, 4),
+        };
+        let needs_shards = kinds.iter().any(|kind| kind.is_about_shards());
+        if needs_shards || may_have_shards && !plan.is_foreign && dice.random_ratio(1, 4) {
+            plan.with_shards()
+        } else {
+            plan
+        }
+    }
+
+    /// Turns coding on with the first files, and adds nodes, so that most layouts have enough.
+    #[must_use]
+    pub fn with_shards(mut self) -> Self {
+        if self
+            .events
+            .first()
+            .is_some_and(|event| event.kind == Kind::ChangeCoding)
+        {
+            return self;
+        }
+        let event = Event {
+            kind: Kind::ChangeCoding,
+            at: 2.0,
+            lasts: 0.0,
+            seed: self.seed,
+        };
+        self.events.insert(0, event);
+        Self {
+            nodes: self.nodes + 2,
+            is_foreign: false,
+            ..self
         }
     }
 

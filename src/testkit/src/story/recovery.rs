@@ -11,7 +11,8 @@ use zephyrfs_core::row::TaskReason;
 
 use super::ledger::count_copies;
 use super::policies::MAX_COPIES;
-use super::{Dice, Finding, Kind, Property, SCRUB, Story, TIMEOUT, World};
+use super::shards::zone_strength;
+use super::{Dice, Finding, Kind, NodeTruth, Property, SCRUB, Story, TIMEOUT, World, strength};
 
 /// Time for restoring copies in addition to the configured delays, in heartbeat intervals. Repair after a dead node fits well.
 const REPAIR_TIMEOUT: u32 = 60;
@@ -36,6 +37,14 @@ impl From<ClientError> for Finding {
     }
 }
 
+/// A chunk of the registered files.
+pub(super) struct Registered {
+    id: String,
+    /// The highest number of copies that one of them asks for, and the lowest number of data shards.
+    wanted: usize,
+    data_shards: usize,
+}
+
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap()
 }
@@ -55,7 +64,9 @@ impl<W: World> Story<'_, W> {
         if self.has_only(Kind::Put) {
             self.check_files_are_complete().await?;
         }
-        let has_policies = self.report.happened.contains(&Kind::ChangePolicy);
+        let has_policies = [Kind::ChangePolicy, Kind::ChangeCoding]
+            .iter()
+            .any(|kind| self.report.happened.contains(kind));
         while self.in_service().len() < if has_policies { MAX_COPIES } else { self.factor() } {
             self.world.begin(Kind::NewNode, 0, dice).await;
         }
@@ -140,6 +151,9 @@ impl<W: World> Story<'_, W> {
             result => result?,
         }
         self.check_honesty().await?;
+        for id in self.ledger.files.keys() {
+            self.check_readable_without_shards(id).await?;
+        }
         self.check_answers(true).await
     }
 
@@ -240,14 +254,21 @@ impl<W: World> Story<'_, W> {
         Ok(())
     }
 
-    /// Returns the id and the wanted copies of each chunk of the registered files, by its hash.
-    pub(super) async fn registered_chunks(&self) -> Result<BTreeMap<String, (String, usize)>, ClientError> {
+    /// Returns what the registered files ask for each of their chunks, by its hash.
+    pub(super) async fn registered_chunks(&self) -> Result<BTreeMap<String, Registered>, ClientError> {
         let (mut chunks, demands) = (BTreeMap::new(), self.demands().await?);
         for file in self.list("files").await? {
             let id = text(&file["file_id"]);
             for chunk in items(&self.ask(&["files", id]).await?["file_info"]["chunks"]) {
-                let (chunk_id, wanted) = chunks.entry(text(&chunk["hash"]).to_owned()).or_default();
-                (*chunk_id, *wanted) = (text(&chunk["chunk_id"]).to_owned(), demands.of(id).max(*wanted));
+                let known = chunks
+                    .entry(text(&chunk["hash"]).to_owned())
+                    .or_insert(Registered {
+                        id: text(&chunk["chunk_id"]).to_owned(),
+                        wanted: 0,
+                        data_shards: usize::MAX,
+                    });
+                known.wanted = known.wanted.max(demands.of(id));
+                known.data_shards = known.data_shards.min(demands.data_shards_of(id));
             }
         }
         Ok(chunks)
@@ -298,16 +319,17 @@ impl<W: World> Story<'_, W> {
             serving
                 .iter()
                 .map(|node| &nodes[*node])
-                .filter(|node| node.chunks.contains(chunk))
+                .filter(|node| node.holds(chunk))
                 .map(|node| node.id.as_str())
                 .collect()
         };
+        let strength = |chunk: &String| strength(serving.iter().map(|node| &nodes[*node]), chunk);
         if let Some(chunk) = self.ledger.needed().find(|chunk| !chunks.contains_key(*chunk)) {
             return Property::Honest.fails("an acknowledged chunk is in no file", chunk);
         }
         let mut by_copies = BTreeMap::<usize, u64>::new();
         for chunk in chunks.keys() {
-            *by_copies.entry(holders(chunk).len()).or_default() += 1;
+            *by_copies.entry(strength(chunk)).or_default() += 1;
         }
         let repair = self.ask(&["repair"]).await?;
         let pass = &repair["report"]["last_pass"];
@@ -339,13 +361,8 @@ impl<W: World> Story<'_, W> {
             let Some(versions) = self.ledger.files.get(text(&file["file_id"])) else {
                 continue;
             };
-            let fewest = versions[0]
-                .chunks
-                .iter()
-                .map(|chunk| holders(chunk).len())
-                .min()
-                .unwrap();
-            let is_short = |chunk: &String| holders(chunk).len() < chunks[chunk].1;
+            let fewest = versions[0].chunks.iter().map(strength).min().unwrap();
+            let is_short = |chunk: &String| strength(chunk) < chunks[chunk].wanted;
             let lacks_copies = versions[0].chunks.iter().any(is_short);
             let is_true = match text(&file["health"]) {
                 "healthy" => !lacks_copies,
@@ -361,7 +378,7 @@ impl<W: World> Story<'_, W> {
                 );
             }
         }
-        for (chunk, (id, _)) in &chunks {
+        for (chunk, Registered { id, .. }) in &chunks {
             let explained = self.ask(&["chunks", id, "explain"]).await?;
             let counted = items(&explained["replicas"])
                 .iter()
@@ -406,18 +423,22 @@ impl<W: World> Story<'_, W> {
                 .collect::<BTreeSet<_>>()
                 .len()
         };
-        for chunk in count_copies(&nodes).keys() {
+        for chunk in nodes.iter().flat_map(NodeTruth::held).collect::<BTreeSet<_>>() {
             let holders: Vec<_> = serving
                 .iter()
                 .copied()
-                .filter(|node| nodes[*node].chunks.contains(chunk))
+                .filter(|node| nodes[*node].holds(chunk))
                 .collect();
-            let wanted = registered.get(chunk).map_or(0, |(_, wanted)| *wanted);
+            let wanted = registered.get(chunk).map_or(0, |chunk| chunk.wanted);
             let symptom = if wanted == 0 {
                 if has_hidden_chunks {
                     continue;
                 }
                 "garbage is not freed"
+            } else if let Some(symptom) = self.fault_of_layout(chunk, &registered[chunk], &nodes) {
+                symptom
+            } else if holders.iter().any(|node| nodes[*node].shards.contains_key(chunk)) {
+                continue;
             } else if holders.len() > wanted {
                 "surplus copies stay"
             } else if zones(&holders) < zones(&serving).min(wanted) {
@@ -428,6 +449,60 @@ impl<W: World> Story<'_, W> {
             return Property::Healing.fails(symptom, format!("{chunk} on {holders:?}"));
         }
         Ok(())
+    }
+
+    /// Returns what is wrong with the shards of a chunk that has come to rest, or with their absence.
+    fn fault_of_layout(&self, chunk: &str, demand: &Registered, nodes: &[NodeTruth]) -> Option<&'static str> {
+        let serving = self.in_service();
+        let if_serving = |(at, node): (usize, &NodeTruth)| {
+            if serving.contains(&at) {
+                node.clone()
+            } else {
+                NodeTruth::default()
+            }
+        };
+        let holders: Vec<_> = nodes.iter().enumerate().map(if_serving).collect();
+        // A disk that was away can bring a second shard, which its node keeps.
+        let shards: Vec<_> = holders
+            .iter()
+            .filter_map(|node| node.shards.get(chunk)?.first())
+            .collect();
+        let whole = holders.iter().filter(|node| node.chunks.contains(chunk)).count();
+        let Registered {
+            wanted, data_shards, ..
+        } = *demand;
+        if strength(&holders, chunk) == 0 {
+            return None;
+        }
+        if data_shards == 1 || wanted == 1 {
+            return (!shards.is_empty()).then_some("shards stay without a policy");
+        }
+        let needed = data_shards + wanted - 1;
+        let in_zone = |zone| {
+            serving
+                .iter()
+                .filter(|node| *node % self.plan.zones == zone)
+                .count()
+        };
+        let zones = (0..self.plan.zones).filter(|zone| in_zone(*zone) > 0).count();
+        let room: usize = (0..self.plan.zones)
+            .map(|zone| in_zone(zone).min(wanted - 1))
+            .sum();
+        let is_possible = serving.len() >= needed && (zones == 1 || room >= needed);
+        let is_coded = whole == 0
+            && shards.len() == needed
+            && shards
+                .iter()
+                .all(|shard| usize::from(shard.data()) == data_shards);
+        if is_possible && !is_coded {
+            Some("a chunk does not reach its layout")
+        } else if is_possible && zones > 1 && zone_strength(&holders, self.plan.zones, chunk) < 2 {
+            Some("one zone has too many shards")
+        } else if holders.iter().filter(|node| node.holds(chunk)).count() > needed {
+            Some("surplus shards stay")
+        } else {
+            None
+        }
     }
 
     async fn check_no_tasks(&self) -> Result<(), Finding> {

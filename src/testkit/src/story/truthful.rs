@@ -1,12 +1,11 @@
 //! Compares the three answers of `status` with real reads, a real write, and the copies that clients can reach.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use serde_json::Value;
 
 use super::recovery::{items, text};
-use super::{CHUNK, Finding, Kind, Property, Story, World};
+use super::shards::zone_strength;
+use super::{CHUNK, Finding, Kind, Property, Story, World, strength};
 
 /// Heartbeat intervals in which every fault is detected. The scrub fits too.
 const DETECTION: u32 = 60;
@@ -17,7 +16,7 @@ const LOOKS: u32 = 3;
 impl<W: World> Story<'_, W> {
     /// Lets the current faults last for the detection time, and checks the answers. Returns false if that would show nothing.
     pub(super) async fn examine(&mut self) -> Result<bool, Finding> {
-        // With these, requests fail by chance, or an id does not stand for one machine.
+        // With these, requests fail by chance, an id does not stand for one machine, or only samples find the fault.
         let prevents = |kind: &Kind| {
             matches!(
                 kind,
@@ -27,11 +26,19 @@ impl<W: World> Story<'_, W> {
                     | Kind::ClonedNode
                     | Kind::SharedAddress
                     | Kind::OtherCluster
+                    | Kind::FalseShards
             ) || (Kind::DelayedMessages..=Kind::SlowInventories).contains(kind)
         };
+        // Two witnesses with bad memory agree on the same wrong result, and a third may be missing.
+        let bad_witnesses = self
+            .faults
+            .iter()
+            .filter(|(_, kind, _)| *kind == Kind::BadMemory)
+            .count();
         let time = self.beat * (DETECTION + 2 * LOOKS);
         if self.plan.is_foreign
             || self.faults.is_empty()
+            || bad_witnesses >= 2 && bad_witnesses + 1 >= self.in_service().len()
             || self.postponed >= time * 2
             || self.faults.iter().any(|(_, kind, _)| prevents(kind))
         {
@@ -70,7 +77,7 @@ impl<W: World> Story<'_, W> {
             .world
             .readable()
             .iter()
-            .any(|chunks| !chunks.iter().any(|chunk| needed.contains_key(chunk)));
+            .any(|node| !node.held().any(|chunk| needed.contains_key(chunk)));
         let check = |question: &str, symptom, failure: Option<String>| {
             let is_true = match text(&summary[question]["grade"]) {
                 "unknown" => may_be_unknown || question == "can_store" && has_empty_node,
@@ -110,10 +117,10 @@ impl<W: World> Story<'_, W> {
 
     async fn check_tolerance(&self, claimed: &Value, is_exact: bool) -> Result<(), Finding> {
         let (nodes, chunks) = (self.world.readable(), self.registered_chunks().await?);
-        for (level, domains) in [("node", usize::MAX), ("zone", self.plan.zones)] {
-            let spread = |chunk| {
-                let holders = (0..nodes.len()).filter(|node| nodes[*node].contains(chunk));
-                holders.map(|node| node % domains).collect::<BTreeSet<_>>().len()
+        for level in ["node", "zone"] {
+            let spread = |chunk: &str| match level {
+                "node" => strength(&nodes, chunk),
+                _ => zone_strength(&nodes, self.plan.zones, chunk),
             };
             let Some(actual) = chunks
                 .keys()

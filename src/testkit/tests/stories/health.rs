@@ -416,7 +416,7 @@ fn copies_that_only_neighbours_can_read_are_replaced() {
         scene.put("file", 24).await;
         scene.suffer(Kind::ClosedHome, 0, 15).await;
         assert!(scene.warnings().await.contains(&json!("nodes_local")));
-        let outside: usize = scene.world.readable().iter().map(|chunks| chunks.len()).sum();
+        let outside: usize = scene.world.readable().iter().map(|node| node.chunks.len()).sum();
         assert_eq!(outside, 48);
         assert_eq!(scene.answer("can_read").await["grade"], "good");
 

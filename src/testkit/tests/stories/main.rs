@@ -9,5 +9,6 @@ mod health;
 mod random;
 mod scene;
 mod scripted;
+mod shards;
 mod traffic;
 mod volunteers;

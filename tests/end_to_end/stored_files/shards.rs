@@ -1,0 +1,235 @@
+//! Files whose chunks are kept as shards.
+
+use std::fs;
+use std::path::PathBuf;
+
+use serde_json::Value;
+use tokio::process::Command;
+use zephyrfs_tests::{TestGateway, TestStore, binary, until_ok};
+
+use super::{LONG_DELAYS, StorageNetwork, flip_bit};
+
+const MIB: usize = 1 << 20;
+
+fn is_shard(name: &str) -> bool {
+    name.contains('.')
+}
+
+fn format_of(store: &TestStore) -> Value {
+    let identity = fs::read(store.disk(0).join("store.json")).unwrap();
+    serde_json::from_slice::<Value>(&identity).unwrap()["format"].take()
+}
+
+impl StorageNetwork {
+    /// Waits until the running nodes have this many whole copies and shards, and the coordinator has no more work.
+    async fn until_layout(&self, expected: (usize, usize)) {
+        until_ok("the chunks have their layout", async || {
+            let names: Vec<_> = self
+                .stores
+                .iter()
+                .flat_map(|store| store.chunks().into_keys())
+                .collect();
+            let shards = names.iter().filter(|name| is_shard(name)).count();
+            let found = (names.len() - shards, shards);
+            let tasks = self.rest().get("/api/v1/tasks").await.body["items"].take();
+            let is_idle = tasks
+                .as_array()
+                .unwrap()
+                .iter()
+                .all(|task| task["type"] == "verify");
+            (found == expected && is_idle)
+                .then_some(())
+                .ok_or(format!("{found:?} {tasks}"))
+        })
+        .await;
+    }
+
+    fn bytes_on_disks(&self) -> u64 {
+        let files = self.stores.iter().flat_map(|store| store.chunks().into_values());
+        files.map(|path| path.metadata().unwrap().len()).sum()
+    }
+
+    /// Returns the nodes that have a data shard, the first one first, with its file.
+    fn data_shards(&self) -> Vec<(usize, PathBuf)> {
+        let find = |index| {
+            let mut stores = self.stores.iter().enumerate();
+            stores.find_map(|(at, store)| {
+                let mut files = store.chunks().into_iter();
+                Some((
+                    at,
+                    files.find(|(name, _)| name.ends_with(&format!(".4-{index}")))?.1,
+                ))
+            })
+        };
+        (0..4).map(|index| find(index).unwrap()).collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_takes_half_the_space_heals_and_returns_to_copies() {
+    let mut network = StorageNetwork::start(7).await;
+    let content = network.create("large", 3 * MIB + 300_001);
+    network.create("small", 1_000);
+    network.put("large", &["--chunk-size", "1MiB"]).await;
+    network.put("small", &[]).await;
+    network.until_layout((15, 0)).await;
+    assert!(network.stores.iter().all(|store| format_of(store) == 1));
+
+    network.ask("policy set / --copies 3 --data-shards 4").await;
+    network.until_layout((3, 24)).await;
+    assert!(network.bytes_on_disks() < content.len() as u64 * 151 / 100);
+    for store in &network.stores {
+        let has_shards = store.chunks().keys().any(|name| is_shard(name));
+        assert!(!has_shards || format_of(store) == 2);
+    }
+    let why = network.ask("why file large").await["summary"].to_string();
+    assert!(why.contains("4 of its 4 chunks are coded as 4+2"), "{why}");
+    let why = network.ask("why file small").await["summary"].to_string();
+    assert!(why.contains("stays whole: only chunks of"), "{why}");
+
+    let (holder, _) = network.data_shards()[0];
+    network.stores.remove(holder).kill().await;
+    assert!(network.get("large").await == content);
+    network.until_layout((3, 24)).await;
+
+    network.ask("policy remove /").await;
+    network.until_layout((15, 0)).await;
+    assert!(network.get("large").await == content);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn encrypted_files_ranges_and_earlier_versions_are_read_with_two_nodes_off() {
+    let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
+    network
+        .ask("policy set / --data-shards 4 --keep-deleted 1h")
+        .await;
+    network.until_history_of("f").await;
+    network.create_key("key").await;
+    network.create_key("gateway-key").await;
+    let earlier = network.create("f", MIB);
+    network.ask("file put @f --id f").await;
+    let moment = network.present_moment().await;
+    let current = network.create("f", MIB + 7);
+    network.ask("file put @f --id f --chunk-size 2MiB").await;
+    let secret = network.create("secret", MIB / 2);
+    network
+        .ask("file put @secret --id secret --encryption-key @key")
+        .await;
+    network.until_layout((0, 18)).await;
+    for (holder, _) in &network.data_shards()[..2] {
+        network.stores[*holder].kill().await;
+    }
+
+    network
+        .ask(&format!("file get f --at {moment} --to @earlier"))
+        .await;
+    network
+        .ask("file get secret --to @plain --encryption-key @key")
+        .await;
+    assert!(network.read("earlier") == earlier && network.read("plain") == secret);
+
+    let keys = [("gateway-key", "gateway-key"), ("encryption-key", "key")]
+        .map(|(flag, name)| format!("--{flag}={}", network.path(name).display()));
+    let gateway = TestGateway::start(
+        &binary("gateway"),
+        network.rest().base(),
+        &[&keys[0], &keys[1], "--allow-unencrypted"],
+    )
+    .await;
+    for (id, content) in [("f", &current), ("secret", &secret)] {
+        let request = network.http().get(format!("{}/files/{id}", gateway.http()));
+        let response = request
+            .header("range", "bytes=262100-262199")
+            .send()
+            .await
+            .unwrap();
+        assert_eq!(response.status(), 206);
+        assert_eq!(response.bytes().await.unwrap(), content[262_100..262_200]);
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_shards_are_made_again_and_too_few_yield_no_bytes() {
+    let network = StorageNetwork::start(6).await;
+    network.ask("policy set / --data-shards 4").await;
+    let content = network.create("f", MIB);
+    network.put("f", &[]).await;
+    network.until_layout((0, 6)).await;
+    let shards = network.data_shards();
+    let good = fs::read(&shards[0].1).unwrap();
+    flip_bit(&shards[0].1);
+    assert!(network.get("f").await == content);
+    until_ok("the shard is good again", async || {
+        fs::read(&shards[0].1)
+            .ok()
+            .filter(|file| *file == good)
+            .ok_or("it is not")
+    })
+    .await;
+    network.until_layout((0, 6)).await;
+
+    network.ask("repair pause").await;
+    shards[..3].iter().for_each(|(_, path)| flip_bit(path));
+    let read = network.try_command("file get f --to -").await;
+    assert!(read.code != Some(0) && read.stdout.is_empty(), "{read:?}");
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test upgrade"]
+async fn released_clients_and_nodes_get_whole_chunks_from_the_holders_of_shards() {
+    let released = |release: &str, program: &str| {
+        let directory = PathBuf::from(std::env::var_os("RELEASED_DIR").unwrap());
+        directory.join(release).join(program)
+    };
+    let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
+    let content = network.create("f", 2 * MIB);
+    network.put("f", &["--chunk-size", "1MiB"]).await;
+    network.until_layout((6, 0)).await;
+    let old = TestStore::start_program(&released("6813734", "store"), &network.urls(), &[]).await;
+    network.ask("policy set / --data-shards 4").await;
+    network.until_layout((0, 12)).await;
+    assert!(old.chunks().is_empty());
+
+    let off: Vec<_> = network
+        .data_shards()
+        .iter()
+        .map(|(holder, _)| *holder)
+        .take(2)
+        .collect();
+    for holder in &off {
+        network.stores[*holder].kill().await;
+    }
+    for release in ["d8539b9", "a5d3f2b", "6813734"] {
+        let mut command = Command::new(released(release, "coordinator"));
+        command
+            .args(["file", "get", "f", "--to"])
+            .arg(network.path(release));
+        let read = command
+            .env("COORDINATOR_ENDPOINT", network.rest().base())
+            .output()
+            .await
+            .unwrap();
+        assert!(
+            read.status.success() && network.read(release) == content,
+            "{release}: {read:?}"
+        );
+    }
+    for holder in off {
+        network.stores[holder].start_again().await;
+    }
+
+    // Only the released node can take over from a drained one.
+    network
+        .ask(&format!("node drain {}", network.stores[0].id()))
+        .await;
+    until_ok("the released node has whole copies", async || {
+        let names: Vec<_> = old.chunks().into_keys().collect();
+        assert!(!names.iter().any(|name| is_shard(name)));
+        (names.len() == 2).then_some(()).ok_or(format!("{names:?}"))
+    })
+    .await;
+    network.end().await;
+}
