@@ -217,9 +217,10 @@ limits:
   # Files and their chunks.
   max_chunks_per_file: 32768
   max_chunk_size: 1099511627776
-  max_file_size: 1152921504606846976
   # Smaller chunks keep whole copies even if a policy asks for shards.
   min_coded_chunk_size: 262144
+  # Size of a file.
+  max_file_size: 1152921504606846976
   # Node ids in one request.
   max_node_ids_per_request: 1000
   # Body size of a REST request.

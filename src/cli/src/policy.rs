@@ -43,9 +43,8 @@ pub(crate) enum PolicyAction {
         #[arg(long, value_name = "N", value_parser = copies, group = "settings")]
         copies: Option<u32>,
         /// Keep large chunks as shards, any N of which restore them; they survive as many failures as the copies, in less space. 1 for whole copies
-        #[arg(long, value_name = "N", value_parser = copies, group = "settings")]
+        #[arg(long, value_name = "N", value_parser = data_shards, group = "settings")]
         data_shards: Option<u32>,
-
         /// Time for which deleted and replaced files can be restored, such as 30d; 0s for none
         #[arg(long, value_name = "DURATION", value_parser = lifetime, group = "settings")]
         keep_deleted: Option<String>,
@@ -96,6 +95,12 @@ fn copies(text: &str) -> Result<u32, String> {
         text.parse().ok().filter(|copies| *copies > 0)
     };
     copies.ok_or_else(|| format!("it must be at least 1, or `{DEFAULT}`"))
+}
+
+fn data_shards(text: &str) -> Result<u32, String> {
+    copies(text).map_err(|_| {
+        format!("it must be a number, or `{DEFAULT}`; for the layout 4+2, use --copies 3 --data-shards 4")
+    })
 }
 
 fn lifetime(text: &str) -> Result<String, String> {

@@ -80,7 +80,7 @@ async fn file_takes_half_the_space_heals_and_returns_to_copies() {
     assert!(network.bytes_on_disks() < content.len() as u64 * 151 / 100);
     for store in &network.stores {
         let has_shards = store.chunks().keys().any(|name| is_shard(name));
-        assert!(!has_shards || format_of(store) == 2);
+        assert!(!has_shards || format_of(store) == 16);
     }
     let why = network.ask("why file large").await["summary"].to_string();
     assert!(why.contains("4 of its 4 chunks are coded as 4+2"), "{why}");
@@ -147,6 +147,31 @@ async fn encrypted_files_ranges_and_earlier_versions_are_read_with_two_nodes_off
         assert_eq!(response.status(), 206);
         assert_eq!(response.bytes().await.unwrap(), content[262_100..262_200]);
     }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moved_folder_takes_its_shards_along_and_crowded_ones_are_reported() {
+    let mut network = StorageNetwork::start_with(3, &LONG_DELAYS).await;
+    network.ask("policy set a/ --copies 2 --data-shards 2").await;
+    network.create("f", MIB);
+    network.ask("file put @f --id a/f").await;
+    network.until_layout((0, 3)).await;
+    let moved = network.try_command("file move -r a/ b/ --dry-run").await;
+    assert!(
+        moved
+            .stderr
+            .contains("data shards is 1 (whole copies) instead of 2"),
+        "{moved:?}"
+    );
+    network.ask("file move -r a/ b/ --with-policies").await;
+    assert_eq!(network.ask("policy list").await["items"][1]["data_shards"], 2);
+
+    let store = &mut network.stores[1];
+    store.stop().await;
+    store.replace_argument("z1", "z0");
+    store.start_again().await;
+    network.until_problem("poorly_spread", 1).await;
     network.end().await;
 }
 

@@ -16,6 +16,7 @@ impl Convert<ChangedPolicy> for wire::ChangePolicyResponse {
             policy,
             effect,
             consequence,
+            obstacle,
         }: ChangedPolicy,
     ) -> Self {
         let message = match (&policy, &effect) {
@@ -23,10 +24,13 @@ impl Convert<ChangedPolicy> for wire::ChangePolicyResponse {
             (Some(_), None) => "policy set",
             (None, None) => "policy removed",
         };
+        let obstacle = obstacle.map(|obstacle| format!("; no chunk can be converted yet: {obstacle}"));
         Self {
             success: true,
             notes: effect.iter().flat_map(|effect| effect.notes.clone()).collect(),
-            message: message.to_owned() + &consequence.as_ref().map(warning).unwrap_or_default(),
+            message: message.to_owned()
+                + &obstacle.unwrap_or_default()
+                + &consequence.as_ref().map(warning).unwrap_or_default(),
             consequence: consequence.map(Convert::convert),
             policy: policy.map(Convert::convert),
             effect: effect.map(Convert::convert),

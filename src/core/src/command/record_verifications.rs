@@ -384,12 +384,17 @@ impl RecordVerifications {
         {
             let may_delete =
                 |node: &Arc<NodeRow>| node.serves_reads() && !node.disk.may_be_foreign(row.created_at);
-            if !view.nodes.get(&copy.node).is_some_and(may_delete) || has_counterpart(id, &copy.node, view) {
+            let Some(node) = view.nodes.get(&copy.node).filter(|node| may_delete(node)) else {
+                continue;
+            };
+            if has_counterpart(id, &copy.node, view) {
                 continue;
             }
             match copy.form {
                 Form::Split(shard)
-                    if result.shard_on(&copy.node) == Some(shard) && shard.data == row.data_shards() =>
+                    if node.keeps_copies()
+                        && result.shard_on(&copy.node) == Some(shard)
+                        && shard.data == row.data_shards() =>
                 {
                     // Cutting only some copies would leave a layout that nothing has planned.
                     if !result.good.contains(&copy.node) || copy.node == self.node {

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use super::PlacementPolicy;
 use super::domain::{LEVEL_NAMES, LEVELS};
 use super::tolerance::Spread;
 use super::topology::Topology;
@@ -60,15 +61,33 @@ impl Topology {
             .map(|leaf| (&self.leaf(leaf).id, self.leaf(leaf).weight > 0))
     }
 
-    /// Returns the widest level at which `spread` tolerates a failure, but the usable nodes cannot hold this many shards with at most
-    /// `per_domain` in each domain.
+    /// Like [`Self::shared_domain`], for the copies of a chunk on these nodes. Its shards are also poorly spread if one domain takes
+    /// too many of them with it, although whole copies could survive that. `factor` is the replication factor.
+    pub fn shared_domain_of(
+        &self,
+        row: &ChunkRow,
+        nodes: &[NodeId],
+        factor: usize,
+        policy: PlacementPolicy,
+    ) -> Option<&'static str> {
+        let wanted = row.wanted_nodes(factor);
+        let is_coded = row.stored_data_shards() > 1 && nodes.len() >= wanted && policy.geographic_spread;
+        let crowded =
+            is_coded.then(|| self.crowded_level(row.wanted(factor), wanted, |id, _| nodes.contains(id)));
+        crowded
+            .flatten()
+            .or_else(|| self.shared_domain(nodes, wanted, policy))
+    }
+
+    /// Returns the widest level at which whole copies with this strength can survive a failure, but this many shards on the usable
+    /// nodes cannot.
     pub fn crowded_level(
         &self,
-        spread: Spread,
+        strength: usize,
         shards: usize,
-        per_domain: usize,
         is_usable: impl Fn(&NodeId, bool) -> bool,
     ) -> Option<&'static str> {
+        let (spread, per_domain) = (self.best_spread(strength), strength.saturating_sub(1));
         let is_crowded = |level: &usize| {
             let (mut room, mut next) = (0, 0);
             while room < shards && next < self.all_leaves().end {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{NodeLookup, RepairPolicy};
 use crate::id::{ChunkId, NodeId, Stage};
-use crate::placement::{PlacementPolicy, Spread, Topology, steady_copies};
+use crate::placement::{PlacementPolicy, Topology, steady_copies};
 use crate::row::{ChunkRow, MAX_CODED_CHUNK, NodeRow, PARITY_SHARDS, Shard};
 use crate::units::{ByteSize, Millis, Timestamp};
 
@@ -128,7 +128,7 @@ pub enum CodingObstacle {
         found: usize,
     },
     /// The shards would be less safe than the copies.
-    #[error("the copies survive the loss of a {level}, and {layout} would not; that needs nodes in more of them, with at most {} shards in each", layout.strength - 1)]
+    #[error("whole copies can survive the loss of a {level}, and {layout} would not; that needs nodes in more of them, with at most {} shards in each", layout.strength - 1)]
     Spread {
         /// What the policies ask for.
         layout: Layout,
@@ -238,23 +238,20 @@ impl CodingRules {
         let is_usable = |id: &NodeId, has_space: bool| {
             holders.contains(id) || !is_complete && has_space && nodes.node(id).is_some_and(can_take_shards)
         };
-        let tolerated = placement
-            .geographic_spread
-            .then(|| topology.spread_of_copies(row, holders));
-        layout.check_nodes(topology, tolerated, is_usable)
+        layout.check_nodes(topology, placement, is_usable)?;
+        layout.check_spread(holders.len(), topology, placement, |id, _| holders.contains(id))
     }
 }
 
 impl Layout {
-    /// Checks that some of the usable nodes can hold the shards, without losing the last tolerated failure of a level in `spread`.
-    /// `is_usable` learns whether the node has space.
+    /// Checks that some of the usable nodes can hold the shards. `is_usable` learns whether the node has space.
     ///
     /// # Errors
     /// [`CodingObstacle::TooFewNodes`] or [`CodingObstacle::Spread`].
     pub fn check_nodes(
         self,
         topology: &Topology,
-        spread: Option<Spread>,
+        placement: PlacementPolicy,
         is_usable: impl Fn(&NodeId, bool) -> bool,
     ) -> Result<(), CodingObstacle> {
         let usable = topology
@@ -264,11 +261,26 @@ impl Layout {
         if found < self.nodes() {
             return Err(CodingObstacle::TooFewNodes { layout: self, found });
         }
-        let crowded = spread.and_then(|spread| {
-            topology.crowded_level(spread, self.nodes(), self.strength.saturating_sub(1), is_usable)
-        });
-        crowded.map_or(Ok(()), |level| {
-            Err(CodingObstacle::Spread { layout: self, level })
-        })
+        self.check_spread(self.nodes(), topology, placement, is_usable)
+    }
+
+    /// Checks that this many shards on usable nodes can survive the loss of any one failure domain that whole copies can.
+    ///
+    /// # Errors
+    /// [`CodingObstacle::Spread`].
+    pub fn check_spread(
+        self,
+        shards: usize,
+        topology: &Topology,
+        placement: PlacementPolicy,
+        is_usable: impl Fn(&NodeId, bool) -> bool,
+    ) -> Result<(), CodingObstacle> {
+        if !placement.geographic_spread {
+            return Ok(());
+        }
+        match topology.crowded_level(self.strength, shards, is_usable) {
+            Some(level) => Err(CodingObstacle::Spread { layout: self, level }),
+            None => Ok(()),
+        }
     }
 }

@@ -67,6 +67,9 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
         }
         Some(match doubt {
             Some(doubt) => format!("{subject}, with the other copy {doubt}"),
+            None if chunk.stored_data_shards() > 1 => {
+                format!("{subject}, with too few shards on other nodes")
+            }
             None => format!("{subject}, with no confirmed copy on another node"),
         })
     }

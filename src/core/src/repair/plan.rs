@@ -466,7 +466,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             let readable = readable_on(row, nodes);
             summary.spread = Some(topology.spread_of_copies(row, &readable));
             summary.is_poorly_spread = topology
-                .shared_domain(&readable, row.wanted_nodes(policy.wanted), placement)
+                .shared_domain_of(row, &readable, policy.wanted, placement)
                 .is_some();
             summary.may_be_readable = condition.is_unreadable()
                 && Standing::of_copies(row, nodes)

@@ -267,7 +267,7 @@ impl Copies {
             })
             .collect();
         let value = ChunkExplanation {
-            wanted: u32::try_from(chunk.wanted(self.base.settings().replication_factor as usize))
+            wanted: u32::try_from(chunk.wanted_nodes(self.base.settings().replication_factor as usize))
                 .unwrap_or(u32::MAX),
             replicas,
             candidates: explain(

@@ -233,15 +233,11 @@ impl Drains {
     ) -> Result<Option<usize>, ServiceError> {
         let factor = self.base.settings().replication_factor;
         let policies = self.base.policies(Freshness::default(), deadline).await?.value;
-        let settings = || policies.0.values().map(|row| row.settings);
-        let data_shards = settings()
-            .filter_map(|settings| settings.data_shards)
-            .fold(1, u8::max);
-        let highest = settings()
-            .filter_map(|settings| settings.copies)
-            .fold(factor, u32::max)
-            + u32::from(data_shards)
-            - 1;
+        let highest = policies
+            .0
+            .values()
+            .filter_map(|row| row.settings.copies)
+            .fold(factor, u32::max);
         let (mut wanted, mut scan) = (None, self.base.scan_node(node, deadline).at_most(SAMPLED_PAGES));
         while wanted < Some(highest as usize)
             && let Some(page) = scan.next_page().await?
@@ -249,7 +245,7 @@ impl Drains {
             let stored = page
                 .iter()
                 .filter(|(_, row)| row.is_referenced() && row.state_on(node) == Some(CopyState::Stored));
-            wanted = wanted.max(stored.map(|(_, row)| row.wanted_nodes(factor as usize)).max());
+            wanted = wanted.max(stored.map(|(_, row)| row.wanted(factor as usize)).max());
         }
         Ok(wanted)
     }

@@ -125,10 +125,10 @@ impl Health {
 
     pub(super) fn shared_domain(&self, row: &ChunkRow, node_map: &NodeMap) -> Option<&'static str> {
         let settings = self.base.settings();
-        let wanted = row.wanted_nodes(settings.replication_factor as usize);
+        let (readable, factor) = (readable_on(row, node_map), settings.replication_factor as usize);
         node_map
             .topology
-            .shared_domain(&readable_on(row, node_map), wanted, settings.placement())
+            .shared_domain_of(row, &readable, factor, settings.placement())
     }
 
     /// Returns the chunks of a file that are not healthy, the worst first.

@@ -17,8 +17,8 @@ const MAX_SIZE: u64 = 64 << 10;
 /// Format of the directories. Older programs must not change newer ones.
 const FORMAT: u32 = 1;
 
-/// Format of a disk that has had a shard. Older programs would overlook it.
-const FORMAT_WITH_SHARDS: u32 = 2;
+/// Format of a disk that has had a shard. Older programs would overlook it. Its number is the data version that brought shards.
+const FORMAT_WITH_SHARDS: u32 = 16;
 
 /// Identity of a disk and its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,6 +9,7 @@ use zephyrfs_proto::capability::DiskFault;
 
 use super::{check, content, id_of, scan, store};
 use crate::chunk_id::ChunkId;
+use crate::copy_name::CopyName;
 use crate::disk::{DiskError, FileSystem, Finding, LocalFileSystem, Mounts};
 use crate::disks::Disks;
 
@@ -76,6 +77,24 @@ fn disk_of_format_1_opens() {
     fs::write(root.path().join("store.json"), identity.replace('1', "2")).unwrap();
     let newer = open(&paths, None).unwrap_err();
     assert!(newer.to_string().contains("start a newer one"), "{newer}");
+}
+
+/// Never change this test either. The checksum was computed from the manual, without this project's code.
+#[test]
+fn disk_of_format_16_opens() {
+    let root = TempDir::new().unwrap();
+    let name = "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f.2-0";
+    let checksum =
+        blake3::Hash::from_hex("5fd7658acb6a6a4c183cab512e60c3e15f32e69ca7963baf05b2e010343e867f").unwrap();
+    let file = [&b"hello"[..], &[0; 59], &5_u64.to_le_bytes(), checksum.as_bytes()].concat();
+    fs::create_dir_all(root.path().join("chunks/ea")).unwrap();
+    fs::write(root.path().join("chunks/ea").join(name), file).unwrap();
+    let identity = r#"{"format": 16, "node_id": "n", "disk_id": "d", "cluster_id": "c"}"#;
+    fs::write(root.path().join("store.json"), identity).unwrap();
+    let disks = open(&[root.path().to_owned()], None).unwrap();
+    assert_eq!(scan(&disks), 1);
+    let findings = disks.verify(name.parse::<CopyName>().unwrap()).unwrap();
+    assert_eq!(findings, [Finding::Good { size: 5 }]);
 }
 
 #[test]

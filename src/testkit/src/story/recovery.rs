@@ -143,8 +143,13 @@ impl<W: World> Story<'_, W> {
         }
         self.settle(limit).await?;
         match self.check_quiet(QUIET).await {
-            // This wave may have waited out a long pause. After it, the network must be quiet for longer than such a pause.
-            Err(finding) if finding.to_string().contains(r#""class":"rebalance""#) => {
+            // This wave may have waited out a long pause, and a conversion the backoff of a node. After it, the network must be quiet
+            // for longer than such a pause.
+            Err(finding)
+                if [r#""class":"rebalance""#, r#""class":"coding""#]
+                    .iter()
+                    .any(|class| finding.to_string().contains(class)) =>
+            {
                 self.settle(limit).await?;
                 self.check_quiet(QUIET + REBALANCING_PAUSE).await?;
             }
@@ -423,7 +428,9 @@ impl<W: World> Story<'_, W> {
                 .collect::<BTreeSet<_>>()
                 .len()
         };
-        for chunk in nodes.iter().flat_map(NodeTruth::held).collect::<BTreeSet<_>>() {
+        // A node without any working disk cannot delete what it has written below a mount point.
+        let running = nodes.iter().filter(|node| node.is_serving);
+        for chunk in running.flat_map(NodeTruth::held).collect::<BTreeSet<_>>() {
             let holders: Vec<_> = serving
                 .iter()
                 .copied()

@@ -36,9 +36,9 @@ impl Scene {
         scene
     }
 
-    async fn set_data_shards(&self, data_shards: u8) {
+    async fn set_data_shards(&self, data_shards: u8) -> Value {
         let change = json!({"prefix": "", "copies": 3, "data_shards": data_shards});
-        self.post(&["policies"], change).await;
+        self.post(&["policies"], change).await["message"].take()
     }
 
     fn serving(&self) -> Vec<NodeTruth> {
@@ -152,7 +152,8 @@ fn dry_run_foresees_the_space_and_the_traffic() {
 fn conversion_waits_for_enough_nodes_and_zones_and_says_so() {
     in_virtual_time(async {
         let mut scene = Scene::with_whole_file(5, 1).await;
-        scene.set_data_shards(4).await;
+        let message = scene.set_data_shards(4).await.to_string();
+        assert!(message.contains("no chunk can be converted yet"), "{message}");
         sleep(MINUTE * 10).await;
         let why = scene.why_file().await;
         assert!(
@@ -186,6 +187,36 @@ fn shards_survive_the_loss_of_any_zone() {
 }
 
 #[test]
+fn drain_that_would_crowd_a_zone_brings_whole_copies_back() {
+    in_virtual_time(async {
+        // The zones have three, two and two nodes.
+        let mut scene = Scene::with_coded_file(7, 3).await;
+        assert_eq!(scene.drain(1).await, None);
+        scene.suffer(Kind::DeadNode, 1, 0).await;
+        scene.until_files(WHOLE, 3).await;
+        sleep(MINUTE).await;
+        assert_eq!(scene.may_fail().await, "any 2 nodes, or any 2 zones");
+    });
+}
+
+#[test]
+fn conversion_back_without_space_says_so() {
+    in_virtual_time(async {
+        let mut scene = Scene::with_coded_file(7, 1).await;
+        scene.suffer(Kind::FullNetwork, 0, 2).await;
+        scene.set_data_shards(1).await;
+        sleep(MINUTE * 3).await;
+        let why = scene.why_file().await;
+        assert!(
+            why.contains("3 nodes need space for a whole copy, but only 1 have it"),
+            "{why}"
+        );
+        scene.world.end(Kind::FullNetwork, 0).await;
+        scene.until_files(WHOLE, 3).await;
+    });
+}
+
+#[test]
 fn two_nodes_may_stop_but_no_third() {
     in_virtual_time(async {
         let mut scene = Scene::with_coded_file(6, 1).await;
@@ -202,7 +233,11 @@ fn two_nodes_may_stop_but_no_third() {
         scene.suffer(Kind::Crash, 2, 3).await;
         assert_ne!(health(&scene).await, "degraded");
         assert_ne!(health(&scene).await, "healthy");
-        assert!(scene.world.get("file".to_owned()).await.is_err());
+        let error = scene.world.get("file".to_owned()).await.unwrap_err();
+        assert!(
+            error.contains("fewer than 4 of its shards") && !error.contains("damaged"),
+            "{error}"
+        );
     });
 }
 

@@ -77,6 +77,7 @@ impl Reader {
         let mut failures = Failures::default();
         let mut backoff = Backoff::default();
         let (mut holders, mut shards) = (chunk.holders.clone(), chunk.shards.clone());
+        let mut about_shards = BTreeMap::new();
         for attempt in 1.. {
             let nodes = self
                 .locate(chunk, (&mut holders, &mut shards), attempt > 1)
@@ -98,6 +99,7 @@ impl Reader {
             }
             // A node with a shard may reach the others although this client cannot, or may have another copy by now.
             if attempt == ATTEMPTS {
+                about_shards.clone_from(&failures.reasons);
                 candidates.extend(shards.keys().filter_map(|id| nodes.find(id)));
             }
             while let Some(first) = candidates.front() {
@@ -180,10 +182,21 @@ impl Reader {
         // That an unlisted node lacks the chunk is no news.
         let mut reasons = failures.reasons;
         reasons.retain(|node, _| holders.contains(node) || chunk.holders.contains(node));
+        // A node that could not assemble the chunk may well have a good shard.
+        reasons.retain(|node, _| !shards.contains_key(node));
+        reasons.extend(
+            about_shards
+                .into_iter()
+                .filter(|(node, _)| shards.contains_key(node)),
+        );
+        let lack = shards
+            .values()
+            .next()
+            .map(|shard| format!("fewer than {} of its shards can be read", shard.data()));
         let error = TransferError::ChunkUnavailable {
             chunk_id: chunk.id.clone(),
             index: chunk.index,
-            failures: reasons.into_values().collect(),
+            failures: lack.into_iter().chain(reasons.into_values()).collect(),
         };
         Err(error.into())
     }

@@ -19,7 +19,7 @@ const NEVER: u64 = 36_500 * DAY_MILLIS;
 const PUBLIC: [&str; 3] = ["including-encrypted", "on", "off"];
 const PRIVATE: u64 = 2;
 
-/// A setting of a policy. Its value is a number: milliseconds, copies, bytes, 1 for required encryption, or a position in [`PUBLIC`].
+/// A setting of a policy. Its value is a number: milliseconds, copies, shards, bytes, 1 for required encryption, or a position in [`PUBLIC`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Setting {
     KeepDeleted,
@@ -28,24 +28,26 @@ enum Setting {
     ExpireAfter,
     Quota,
     Public,
+    DataShards,
 }
 
 type Settings = BTreeMap<Setting, u64>;
 
 impl Setting {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 7] = [
         Self::KeepDeleted,
         Self::Encryption,
         Self::Copies,
         Self::ExpireAfter,
         Self::Quota,
         Self::Public,
+        Self::DataShards,
     ];
 
     /// Returns true if files may be less safe with the new value. `None` is a default of the cluster that is not known.
     fn weakens(self, old: Option<u64>, new: Option<u64>) -> bool {
         match (old, new) {
-            _ if self == Self::Quota => false,
+            _ if matches!(self, Self::Quota | Self::DataShards) => false,
             (Some(old), Some(new)) => new < old,
             (old, new) => old != new,
         }
@@ -59,6 +61,7 @@ impl Setting {
             Self::ExpireAfter => "the expiry of files",
             Self::Quota => "the quota",
             Self::Public => "public access",
+            Self::DataShards => "the number of data shards",
         }
     }
 
@@ -68,7 +71,8 @@ impl Setting {
             (Self::KeepDeleted | Self::ExpireAfter, Some(millis)) => span_text(millis),
             (Self::Encryption, Some(0)) => "optional".to_owned(),
             (Self::Encryption, Some(_)) => "required".to_owned(),
-            (Self::Copies, Some(copies)) => copies.to_string(),
+            (Self::DataShards, Some(1)) => "1 (whole copies)".to_owned(),
+            (Self::Copies | Self::DataShards, Some(count)) => count.to_string(),
             (Self::Quota, Some(bytes)) => format!("{bytes} bytes"),
             (Self::Public, Some(position)) => PUBLIC[position.min(PRIVATE) as usize].to_owned(),
             (Self::Quota, None) => "unlimited".to_owned(),
@@ -99,6 +103,7 @@ fn settings_of(policy: &FilePolicy) -> Settings {
         (Setting::KeepDeleted, parse_span(&policy.keep_deleted)),
         (Setting::Encryption, encryption),
         (Setting::Copies, unless_zero(policy.copies.into())),
+        (Setting::DataShards, unless_zero(policy.data_shards.into())),
         (Setting::ExpireAfter, parse_span(&policy.expire_after)),
         (Setting::Quota, unless_zero(policy.quota.unsigned_abs())),
         (
@@ -138,6 +143,7 @@ impl Policies {
             (Setting::Encryption, 0),
             (Setting::ExpireAfter, NEVER),
             (Setting::Public, PRIVATE),
+            (Setting::DataShards, 1),
         ]
         .into();
         Self { by_prefix, defaults }
@@ -241,7 +247,7 @@ impl PlannedPolicy {
             public: value(Setting::Public).map(|position| Setting::Public.text(Some(position))),
             is_lifecycle_rule: false,
             dry_run,
-            data_shards: None,
+            data_shards: value(Setting::DataShards).and_then(|count| count.try_into().ok()),
         }
     }
 }

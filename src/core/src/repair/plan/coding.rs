@@ -19,7 +19,8 @@ type Step<'a> = ControlFlow<Option<ChunkToCopy<'a>>>;
 impl<N: NodeLookup> Planner<'_, N> {
     /// Returns the copies that give a chunk with shards its strength back.
     ///
-    /// That is a further shard where one adds to the strength, and otherwise a whole copy. Without a further node, shards grow.
+    /// That is a further shard where one adds to the strength, and otherwise a whole copy. Shards grow if there is no further node, or
+    /// if one failure domain would get too many of them.
     pub(super) fn restore_strength<'a>(
         &self,
         id: &'a ChunkId,
@@ -33,9 +34,14 @@ impl<N: NodeLookup> Planner<'_, N> {
         indexes.sort_unstable();
         indexes.dedup();
         let shard_helps = target.is_coded() && indexes.len() + 1 >= usize::from(target.data);
-        let piece = if shard_helps && self.has_further_node(row, true) {
+        let is_usable = |id: &NodeId, has_space: bool| {
+            health.counted.contains(id) || has_space && self.round.nodes.node(id).is_some_and(can_take_shards)
+        };
+        let checked = target.check_nodes(self.round.topology, self.round.placement, is_usable);
+        let would_crowd = target.is_coded() && matches!(checked, Err(CodingObstacle::Spread { .. }));
+        let piece = if !would_crowd && shard_helps && self.has_further_node(row, true) {
             Piece::Shard(target.data)
-        } else if self.has_further_node(row, false) {
+        } else if !would_crowd && self.has_further_node(row, false) {
             Piece::Whole
         } else {
             return ChunkToCopy {
@@ -192,9 +198,10 @@ impl<N: NodeLookup> Planner<'_, N> {
         if is_changing || matches!(obstacle, CodingObstacle::BusyHolder(_)) {
             return ControlFlow::Break(None);
         }
-        // Shards that add nothing would only take space.
+        // Shards that add nothing would only take space, and crowded ones are less safe than whole copies.
         let whole = row.strength(|copy| copy.form.shard().is_none() && health.available.contains(&copy.node));
-        if whole >= row.wanted(self.round.policy.wanted) {
+        if whole >= row.wanted(self.round.policy.wanted) || matches!(obstacle, CodingObstacle::Spread { .. })
+        {
             self.revert(id, row, health, is_changing)
         } else {
             ControlFlow::Break(None)
@@ -286,18 +293,13 @@ impl<N: NodeLookup> Planner<'_, N> {
 
     /// Returns true if a conversion would be stuck with shards on these nodes, because too many of them share a failure domain.
     pub(super) fn are_crowded(&self, chunk: &ChunkToCopy<'_>, nodes: &[NodeId]) -> bool {
-        let RepairRound {
-            topology,
-            placement,
-            policy,
-            ..
-        } = *self.round;
-        let spread = topology.spread_of_copies(chunk.row, &chunk.kept);
-        let per_domain = chunk.row.wanted(policy.wanted).saturating_sub(1);
-        placement.geographic_spread
-            && topology
-                .crowded_level(spread, nodes.len(), per_domain, |id, _| nodes.contains(id))
-                .is_some()
+        let layout = Layout::new(
+            chunk.row.wanted(self.round.policy.wanted),
+            chunk.row.data_shards(),
+        );
+        let is_chosen = |id: &NodeId, _| nodes.contains(id);
+        let checked = layout.check_spread(nodes.len(), self.round.topology, self.round.placement, is_chosen);
+        checked.is_err()
     }
 
     /// Returns true if a node may verify the last step of a conversion now. No node vouches for the shard beside its own whole copy.

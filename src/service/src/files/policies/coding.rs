@@ -1,9 +1,10 @@
 //! Checks a policy that asks for shards, and tells its operator what to expect.
 
-use zephyrfs_core::id::FileId;
-use zephyrfs_core::placement::Spread;
+use zephyrfs_core::id::{FileId, NodeId};
+use zephyrfs_core::placement::Purpose;
 use zephyrfs_core::repair::{CodingObstacle, Layout, NodeLookup as _, can_take_shards};
 use zephyrfs_core::row::{MAX_CODED_CHUNK, Policies};
+use zephyrfs_core::units::ByteSize;
 
 use crate::base::ServiceError;
 use crate::base::validate::invalid;
@@ -32,26 +33,41 @@ impl Files {
         }
     }
 
+    /// Returns the reason why no chunk can get a coded layout in this network.
+    pub(super) async fn obstacle_to(&self, layout: Layout) -> Result<Option<CodingObstacle>, ServiceError> {
+        let nodes = self.placement.cached_node_map(None).await?;
+        let is_usable = |id: &NodeId, has_space| has_space && nodes.node(id).is_some_and(can_take_shards);
+        let checked =
+            self.base.coding_rules().check_width(layout).and_then(|()| {
+                layout.check_nodes(&nodes.topology, self.base.settings().placement(), is_usable)
+            });
+        Ok(checked.err())
+    }
+
+    /// Returns a warning if the nodes lack this much space for a conversion.
+    pub(super) async fn note_about_space(&self, needed: ByteSize) -> Result<Option<String>, ServiceError> {
+        let nodes = self.placement.cached_node_map(None).await?;
+        let usable = nodes.candidates.iter().filter(|node| node.unfit.is_none());
+        let free = usable.fold(ByteSize::ZERO, |sum, node| {
+            sum.plus(node.usable_space(Purpose::Repair))
+        });
+        Ok((free < needed)
+            .then(|| format!("The nodes have room for only {free}, so the conversion would not finish.")))
+    }
+
     /// Returns what an operator should know about a coded layout in this network.
     pub(super) async fn notes_about(&self, layout: Layout) -> Result<Vec<String>, ServiceError> {
         let (nodes, rules) = (
             self.placement.cached_node_map(None).await?,
             self.base.coding_rules(),
         );
-        let topology = &nodes.topology;
-        let spread =
-            Some(topology.best_spread(layout.strength)).filter(|_| self.base.settings().geographic_spread);
-        let check = |layout: Layout, spread: Option<Spread>| -> Result<(), CodingObstacle> {
-            rules.check_width(layout)?;
-            layout.check_nodes(topology, spread, |id, has_space| {
-                has_space && nodes.node(id).is_some_and(can_take_shards)
-            })
-        };
+        let (topology, obstacle) = (&nodes.topology, self.obstacle_to(layout).await?);
         let mut notes = Vec::new();
-        if let Err(obstacle) = check(layout, spread) {
+        if let Some(obstacle) = &obstacle {
             notes.push(format!("No chunk can be converted yet: {obstacle}."));
-        } else if let Err(CodingObstacle::TooFewNodes { .. }) =
-            check(Layout::new(layout.strength + 1, layout.data), None)
+        } else if let Some(CodingObstacle::TooFewNodes { .. }) = self
+            .obstacle_to(Layout::new(layout.strength + 1, layout.data))
+            .await?
         {
             notes.push("There is no spare node. If one is lost, its chunks go back to whole copies, which need their space again.".to_owned());
         }
@@ -70,7 +86,7 @@ impl Files {
             topology.best_spread_of_shards(layout.nodes(), layout.data),
         );
         for ((level, before), (_, after)) in tolerated(as_copies).zip(tolerated(as_shards)) {
-            if 0 < after && after < before {
+            if obstacle.is_none() && after < before {
                 notes.push(format!(
                     "Whole copies survive the loss of {before} {level}s, and the shards that of {after}."
                 ));

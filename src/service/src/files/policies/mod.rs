@@ -49,6 +49,8 @@ pub struct ChangedPolicy {
     pub effect: Option<PolicyEffect>,
     /// What the change does, if it was made and shortens a lifetime.
     pub consequence: Option<PolicyEffect>,
+    /// The reason why no chunk can get the shards that a change has asked for.
+    pub obstacle: Option<String>,
 }
 
 fn details(policies: &Policies, prefix: &str) -> Option<PolicyDetails> {
@@ -175,6 +177,14 @@ impl Files {
                 lifetime.get() == 0 || lifetime < Retention::stored(&old.value).lifetime(stage, &prefix)
             })
         };
+        let layout = new
+            .as_ref()
+            .ok()
+            .map(|new| self.layout_below(&prefix, &new.policies));
+        let obstacle = match layout.filter(|layout| layout.is_coded() && change.data_shards.is_some()) {
+            Some(layout) => self.obstacle_to(layout).await?,
+            None => None,
+        };
         // The command reports a rejection, or repeats its earlier result.
         let consequence = match new.ok().filter(is_shorter) {
             Some(new) => {
@@ -206,6 +216,7 @@ impl Files {
             policy: details(&policies.value, &prefix),
             effect: None,
             consequence,
+            obstacle: obstacle.map(|obstacle| obstacle.to_string()),
         };
         Ok(At {
             index: policies.index,
@@ -220,7 +231,7 @@ impl Files {
         mut new: View,
         time: Duration,
     ) -> Result<At<ChangedPolicy>, ServiceError> {
-        let effect = self
+        let mut effect = self
             .estimate(
                 prefix,
                 (&old.value, &mut new),
@@ -228,6 +239,10 @@ impl Files {
                 clock::now() + time,
             )
             .await?;
+        if effect.saved < 0 {
+            let needed = ByteSize::new(effect.saved.unsigned_abs());
+            effect.notes.extend(self.note_about_space(needed).await?);
+        }
         let policy = details(&new.policies, prefix).map(|policy| PolicyDetails {
             is_pending: false,
             ..policy
@@ -238,6 +253,7 @@ impl Files {
                 policy,
                 effect: Some(effect),
                 consequence: None,
+                obstacle: None,
             },
         })
     }

@@ -1,7 +1,7 @@
 //! Explanation of how far a chunk is from the layout that its policies ask for.
 
 use zephyrfs_core::NodeMap;
-use zephyrfs_core::id::ChunkId;
+use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{Layout, assess};
 use zephyrfs_core::row::{ChunkRow, CopyState, Form};
 
@@ -73,9 +73,22 @@ impl Health {
             placement,
             now,
         );
+        let can_be_whole = |(id, has_space): &(&NodeId, bool)| {
+            *has_space || health.available.contains(id) && row.form_on(id).shard().is_none()
+        };
+        let with_room = nodes
+            .topology
+            .nodes_with_space()
+            .filter(can_be_whole)
+            .take(health.wanted)
+            .count();
         let obstacle = match (&nodes.brake, checked) {
             _ if row.strength_on(&health.available) < health.wanted => "its repair comes first".to_owned(),
             (_, Err(obstacle)) if is_forward => obstacle.to_string(),
+            _ if !is_forward && with_room < health.wanted => format!(
+                "{} nodes need space for a whole copy, but only {with_room} have it; add space, or delete files",
+                health.wanted
+            ),
             (Some(brake), _) => brake_summary(brake),
             _ if is_paused => "repair is paused until `coordinator repair resume`".to_owned(),
             _ => return Some(Coding::Converting),

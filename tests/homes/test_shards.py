@@ -1,0 +1,49 @@
+"""Erasure coding on home lines."""
+
+from cluster import Cluster
+from network import Server, at_home
+from programs import RELAY_PORT, Gateway, User, open_volunteers, relayed_volunteers
+from support import RELEASE_0_18, random_files, wait_for
+
+FILES = 4
+FILE_SIZE = 1_000_000
+
+
+def test_conversion_costs_what_its_dry_run_says_and_all_clients_read_through_a_relay(internet):
+    relay = Server(internet, "relay")
+    settings = {"coordinator.gc_grace": "1s"}
+    cluster = Cluster(Server(internet, "server"), env={"GRPC_RELAYS": f"{relay.ip}:{RELAY_PORT}"}, settings=settings)
+    Gateway(cluster, relay, "relay")
+    nodes = [*open_volunteers(cluster, "ben", "cat"), *relayed_volunteers(cluster, "dan", "eve")]
+    files, size = random_files(FILES, FILE_SIZE), FILES * FILE_SIZE
+    ana = User(cluster, at_home(internet, "ana"))
+    ana.put("videos", files, "--durability=3")
+    cluster.wait_until_two_nodes_may_fail()
+
+    def sent():
+        return sum(node.host.site.line.sent_bytes for node in nodes)
+
+    def cost_of(action):
+        before = sent()
+        action()
+        return (sent() - before) / size
+
+    def convert():
+        cluster.run(*policy)
+        wait_for(lambda: ["." in name for node in nodes for name in node.chunks()], lambda found: found == [True] * 16)
+
+    policy = ["policy", "set", "videos/", "--data-shards=2"]
+    foreseen = cluster.query(*policy, "--dry-run")["effect"]["conversion_traffic"] / size
+    conversion = cost_of(convert)
+    cluster.wait_until_two_nodes_may_fail()
+    current = cost_of(lambda: ana.assert_reads("videos", files))
+    released = cost_of(lambda: User(cluster, ana.host, RELEASE_0_18).assert_reads("videos", files))
+    print(f"sent for each byte: conversion {conversion:.2f} of {foreseen:.2f}, read {current:.2f}, by 0.18 {released:.2f}")
+    assert conversion < foreseen * 1.3
+    assert current < 1.5
+    assert released < 2.5
+
+    # Only the closed homes are left.
+    for node in nodes[:2]:
+        node.process.kill()
+    ana.assert_reads("videos", files)
