@@ -140,7 +140,11 @@ fn exposure_of(node: &NodeRow, needs_ipv4: bool, nodes: &NodeMap) -> Exposure {
     let works = |route: &Route<'_>| {
         let is_public_ipv6 = route.check == Check::Reached && route.is_ipv6() && !route.is_private();
         if do_outsiders_fail {
-            return route.is_read_from_outside() && !route.is_private();
+            // A witness that has stopped cannot take its sighting back.
+            let is_current = route
+                .sighting
+                .is_some_and(|seen| nodes.witnesses().is_running(seen.witness));
+            return is_current && route.is_read_from_outside() && !route.is_private();
         }
         route.is_read_from_outside() || route.check == Check::Public || is_public_ipv6 || is_presumed
     };

@@ -102,6 +102,11 @@ impl Witnesses {
         complaints.filter_map(|known| Some((&self.running.get(&known.witness)?.0, known)))
     }
 
+    /// Returns true if the witness with this digest runs. It is false for all while no node has complaints.
+    pub fn is_running(&self, witness: u32) -> bool {
+        self.running.contains_key(&witness)
+    }
+
     /// Returns the witnesses that decide about a node: those that are the most likely to reach it.
     pub fn panel(&self, id: &NodeId, node: &NodeRow) -> Vec<&NodeId> {
         let domain = DomainPath::of(&node.capabilities);

@@ -50,10 +50,9 @@ impl Access {
             .base
             .view("the chunk", reads, Freshness::default(), context.deadline);
         let view = reading.await?.value;
-        let Some(chunk) = view
-            .referenced_chunk(id)
-            .filter(|chunk| chunk.form_on(node).shard().is_some())
-        else {
+        let Some(chunk) = view.referenced_chunk(id).filter(|chunk| {
+            chunk.form_on(node).shard().is_some() && chunk.nodes_stored_first().any(|holder| holder == node)
+        }) else {
             return forbidden(format!("node {node} is not known to have a shard of chunk {id}"));
         };
         let mut holders = Vec::new();

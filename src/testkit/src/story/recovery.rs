@@ -39,7 +39,7 @@ impl From<ClientError> for Finding {
 
 /// A chunk of the registered files.
 pub(super) struct Registered {
-    id: String,
+    pub(super) id: String,
     /// The highest number of copies that one of them asks for, and the lowest number of data shards.
     wanted: usize,
     data_shards: usize,

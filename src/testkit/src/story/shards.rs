@@ -123,6 +123,9 @@ fn false_files(chunk: &str, files: &[ShardFile], whole: Option<&Vec<u8>>) -> Vec
 /// Returns the number of these nodes that must be lost to make a chunk unreadable.
 pub fn strength<'n>(nodes: impl IntoIterator<Item = &'n NodeTruth>, chunk: &str) -> usize {
     let (mut whole, mut shards) = (0, Vec::new());
+    // Nodes with several shards choose last, so that they take none that another node needs.
+    let mut nodes: Vec<_> = nodes.into_iter().collect();
+    nodes.sort_by_key(|node| node.shards.get(chunk).map(BTreeSet::len));
     for node in nodes {
         if node.chunks.contains(chunk) {
             whole += 1;

@@ -98,6 +98,9 @@ impl<W: World> Story<'_, W> {
         for file in self.list("files").await? {
             failure = failure.or(self.world.get(text(&file["file_id"]).to_owned()).await.err());
         }
+        if failure.is_none() && !is_exact && summary["can_read"]["grade"] == "bad" {
+            failure = self.chunk_with_only_forgotten_copies().await?;
+        }
         check("can_read", "the answer about reads is wrong", failure)?;
         let wanted = summary["room_bytes"]
             .as_object()
@@ -113,6 +116,30 @@ impl<W: World> Story<'_, W> {
             .err();
         self.delete(&id).await?;
         check("can_store", "the answer about uploads is wrong", failure)
+    }
+
+    /// Returns a chunk that clients find only by asking all nodes: its copy on a read-only disk was replaced, and then forgotten.
+    async fn chunk_with_only_forgotten_copies(&self) -> Result<Option<String>, Finding> {
+        if !self.faults.iter().any(|(_, kind, _)| *kind == Kind::ReadOnlyDisk) {
+            return Ok(None);
+        }
+        let (nodes, readable) = (self.world.truth(), self.world.readable());
+        for (chunk, registered) in self.registered_chunks().await? {
+            let explained = self.ask(&["chunks", &registered.id, "explain"]).await?;
+            let is_recorded = |id: &str| {
+                items(&explained["replicas"])
+                    .iter()
+                    .any(|copy| copy["node_id"] == id)
+            };
+            let recorded = nodes
+                .iter()
+                .zip(&readable)
+                .filter(|(node, _)| is_recorded(&node.id));
+            if strength(recorded.map(|(_, files)| files), &chunk) == 0 {
+                return Ok(Some(chunk));
+            }
+        }
+        Ok(None)
     }
 
     async fn check_tolerance(&self, claimed: &Value, is_exact: bool) -> Result<(), Finding> {

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use zephyrfs_core::row;
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_testkit::simulation::in_virtual_time;
-use zephyrfs_testkit::story::{CHUNK, Kind, NodeTruth, World as _, strength};
+use zephyrfs_testkit::simulation::{EVENTS, in_virtual_time, simulate};
+use zephyrfs_testkit::story::{CHUNK, Kind, NodeTruth, Plan, World as _, strength};
 
 use crate::scene::{MINUTE, Scene};
 
@@ -325,4 +325,12 @@ fn backup_from_before_or_after_a_conversion_finds_the_files() {
         scene.assert_all_clients_read(&content).await;
         scene.until_files(CODED, 3).await;
     });
+}
+
+#[test]
+fn random_stories_of_networks_with_coding_that_once_failed_keep_all_properties() {
+    for seed in [469, 907, 1740, 2337, 2630] {
+        let plan = Plan::random(seed, &Kind::all(), EVENTS);
+        assert_eq!(simulate(&plan).0.finding, None, "seed {seed}");
+    }
 }
