@@ -288,6 +288,29 @@ fn shard_of_an_earlier_layout_is_only_surplus() {
 }
 
 #[test]
+fn shard_on_two_nodes_counts_once() {
+    in_virtual_time(async {
+        // The state forgets the node that has replaced a lost shard, and has the same shard made again.
+        let mut scene = Scene::with_coded_file(6, 1).await;
+        scene.suffer(Kind::NewNode, 0, 0).await;
+        scene.suffer(Kind::DeadNode, 0, 0).await;
+        scene.suffer(Kind::Restore, 0, 0).await;
+        scene.until_files(CODED, 2).await;
+        scene.suffer(Kind::Crash, 6, 0).await;
+        scene.suffer(Kind::NewNode, 0, 0).await;
+        scene.world.end(Kind::Restore, 0).await;
+        scene.until_files(CODED, 2).await;
+
+        scene.post(&["repair", "pause"], json!({})).await;
+        scene.world.end(Kind::Crash, 6).await;
+        scene.suffer(Kind::DeadNode, 1, 3).await;
+        assert_eq!((scene.files(), scene.lowest_strength()), (CODED, 2));
+        assert_eq!(scene.may_fail().await, "any 1 node");
+        assert_eq!(scene.get(&["fsck"]).await["items"][0]["health"], "degraded");
+    });
+}
+
+#[test]
 fn audits_find_false_shards_with_valid_checksums() {
     in_virtual_time(async {
         let mut scene = Scene::with_coded_file(7, 1).await;
