@@ -164,8 +164,6 @@ struct Findings {
     has_passed: bool,
     failure: Option<Cause>,
     has_lost_copy: bool,
-    /// Its copies were read for an audit.
-    is_audited: bool,
 }
 
 impl RecordVerifications {
@@ -500,14 +498,6 @@ impl RecordVerifications {
                         ..disk.reach
                     },
                     _ if found.has_passed && !found.has_lost_copy => disk.reach.read_by(witness),
-                    // Ever new verifiers of deletions would push out the complaints that a verdict needs.
-                    Some(_)
-                        if context.knows_routes()
-                            && !found.is_audited
-                            && !disk.reach.has_room_for(witness) =>
-                    {
-                        disk.reach
-                    }
                     Some(cause) => disk.reach.accused(
                         witness,
                         cause,
@@ -546,7 +536,6 @@ fn without_bad_copies(
 
     for id in addresses_to_test(known, view).filter(|_| context.weighs_witnesses()) {
         let found = findings.entry(id.clone()).or_default();
-        found.is_audited |= task.reason == TaskReason::Audit;
         found.has_passed |= result.good.contains(id) || result.bad.contains(id);
         found.failure = found
             .failure
@@ -570,7 +559,6 @@ fn without_bad_copies(
         {
             continue;
         }
-        found.is_audited |= task.reason == TaskReason::Audit;
         found.has_passed |= result.good.contains(id);
         found.failure = found.failure.max(result.failure_of(id));
         let is_beside = known.form_on(id).shard().is_none() && result.shard_on(id).is_some();

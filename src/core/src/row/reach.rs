@@ -145,13 +145,6 @@ impl Reach {
             .find(|known| known.witness == witness)
     }
 
-    /// Returns true if a complaint of this witness would replace no other.
-    pub fn has_room_for(&self, witness: u32) -> bool {
-        self.complaints
-            .iter()
-            .any(|known| known.is_none_or(|known| known.witness == witness))
-    }
-
     /// Returns the state after `witness` could not read a copy. `heard_at` is the time of the node's last heartbeat.
     #[must_use]
     pub fn accused(
