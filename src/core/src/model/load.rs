@@ -3,7 +3,7 @@
 use super::Model;
 use crate::id::{ChunkId, FileId, NodeId};
 use crate::row::FileChunk;
-use crate::row::{Usage, users};
+use crate::row::{Usage, uses};
 use crate::view::{ReadSet, View};
 
 impl Model {
@@ -74,9 +74,9 @@ impl Model {
     fn usage(&self, node: &NodeId) -> Usage {
         let mut usage = Usage::default();
         for chunk in self.chunks.values() {
-            users(chunk)
-                .filter(|user| *user == node)
-                .for_each(|_| usage.add(chunk.size));
+            uses(chunk)
+                .filter(|(user, _)| *user == node)
+                .for_each(|(_, size)| usage.add(size));
         }
         usage
     }

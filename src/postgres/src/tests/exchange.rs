@@ -8,7 +8,7 @@ use std::time::Instant;
 use proptest::test_runner::{Config, TestRunner};
 use zephyrfs_core::engine::{Engine as _, EventsError};
 use zephyrfs_core::model::Model;
-use zephyrfs_core::row::{Row, users};
+use zephyrfs_core::row::{Row, uses};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{DumpDigest, Dumper, Totals};
 use zephyrfs_testkit::conformance::sequences;
@@ -137,10 +137,10 @@ fn random_rows_survive_import_and_export() {
         let mut usage = BTreeMap::<String, (u64, u64)>::new();
         for row in &rows {
             if let Row::Chunk(_, chunk) = row {
-                for node in users(chunk) {
+                for (node, size) in uses(chunk) {
                     let (copies, bytes) = usage.entry(node.to_string()).or_default();
                     *copies += 1;
-                    *bytes += chunk.size.get();
+                    *bytes += size.get();
                 }
             }
         }
