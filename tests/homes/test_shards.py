@@ -38,7 +38,7 @@ def test_conversion_costs_what_its_dry_run_says_and_all_clients_read_through_a_r
     cluster.wait_until_two_nodes_may_fail()
     current = cost_of(lambda: ana.assert_reads("videos", files))
     released = cost_of(lambda: User(cluster, ana.host, RELEASE_0_18).assert_reads("videos", files))
-    print(f"sent for each byte: conversion {conversion:.2f} of {foreseen:.2f}, read {current:.2f}, by 0.18 {released:.2f}")
+    print(f"sent per byte: conversion {conversion:.2f} of {foreseen:.2f}, read {current:.2f}, by 0.18 {released:.2f}")
     assert conversion < foreseen * 1.3
     assert current < 1.5
     assert released < 2.5

@@ -137,6 +137,8 @@ pub struct Backlog {
     pass: Option<Pass>,
     next_pass: Option<PassReason>,
     balance: Balance,
+    /// Number of nodes that could take shards at the last look.
+    shard_nodes: usize,
 }
 
 /// Changes that add work.
@@ -154,6 +156,7 @@ impl Backlog {
             pass: None,
             next_pass: Some(PassReason::First),
             balance: Balance::default(),
+            shard_nodes: 0,
         };
         // Their chunks must not wait for the first pass.
         for node in nodes.nodes() {
@@ -164,18 +167,17 @@ impl Backlog {
         backlog
     }
 
-    /// Has all chunks planned again if these nodes may end an obstacle to coding. Call it first, and only if a policy asks for shards.
-    pub fn look_for_shard_nodes(&mut self, nodes: &Arc<NodeMap>) {
+    /// Has all chunks planned again if these nodes may end an obstacle to coding. Call it only if a policy asks for shards.
+    ///
+    /// The first call always does. The caller learns of a policy late, and a node may have joined since its chunks were planned.
+    pub fn look_for_shard_nodes(&mut self, nodes: &NodeMap) {
         // With more nodes than this, one more hardly ever makes the difference. The routine pass covers that.
         const PLENTY: usize = 64;
-        let count = |nodes: &NodeMap| {
-            let usable = nodes.topology.nodes_with_space();
-            usable
-                .filter(|(id, has_space)| *has_space && nodes.node(id).is_some_and(can_take_shards))
-                .take(PLENTY)
-                .count()
-        };
-        if !Arc::ptr_eq(&self.nodes, nodes) && count(nodes) > count(&self.nodes) {
+        let usable = nodes.topology.nodes_with_space();
+        let usable =
+            usable.filter(|(id, has_space)| *has_space && nodes.node(id).is_some_and(can_take_shards));
+        let count = usable.take(PLENTY).count();
+        if count > std::mem::replace(&mut self.shard_nodes, count) {
             self.request_pass(PassReason::Spread);
         }
     }
