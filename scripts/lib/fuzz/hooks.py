@@ -33,6 +33,8 @@ def before_call(context: Any, case: Any, kwargs: dict[str, Any]) -> None:
         # A change needs a setting, and the limits of these are not in the schema.
         case.body.setdefault("prefix", "")
         case.body["copies"] = (case.body.get("copies") or 0) % 4
+        # More data shards also need at least two copies.
+        case.body["data_shards"] = (case.body.get("data_shards") or 0) % 2
         case.body["encryption"] = "optional" if case.body.get("encryption") else ""
         for lifetime in ["keep_deleted", "expire_after"]:
             case.body[lifetime] = "30d" if case.body.get(lifetime) else ""

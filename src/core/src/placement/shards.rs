@@ -61,6 +61,11 @@ impl Topology {
             .map(|leaf| (&self.leaf(leaf).id, self.leaf(leaf).weight > 0))
     }
 
+    /// Returns true if a node accepts chunks.
+    pub fn has_space(&self, id: &NodeId) -> bool {
+        self.leaf_of(id).is_some_and(|leaf| self.leaf(leaf).weight > 0)
+    }
+
     /// Like [`Self::shared_domain`], for the copies of a chunk on these nodes. Its shards are also poorly spread if one domain takes
     /// too many of them with it, although whole copies could survive that. `factor` is the replication factor.
     pub fn shared_domain_of(

@@ -5,7 +5,7 @@ use std::fmt;
 use super::{NodeLookup, RepairPolicy};
 use crate::id::{ChunkId, NodeId, Stage};
 use crate::placement::{PlacementPolicy, Topology, steady_copies};
-use crate::row::{ChunkRow, MAX_CODED_CHUNK, NodeRow, PARITY_SHARDS, Shard};
+use crate::row::{ChunkRow, Form, MAX_CODED_CHUNK, NodeRow, PARITY_SHARDS, Shard};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// The copies of a healthy chunk.
@@ -117,7 +117,7 @@ pub enum CodingObstacle {
     #[error("node {0} has a copy and may sleep; shards need nodes that are always on")]
     SleepingHolder(NodeId),
     /// A node with a whole copy takes no tasks.
-    #[error("node {0} has a copy, and is in maintenance, short of traffic or in doubt")]
+    #[error("node {0} has a copy, and is in maintenance, short of space or traffic, or in doubt")]
     BusyHolder(NodeId),
     /// Each shard needs its own node.
     #[error("{layout} needs {} nodes that are in service, have space, never sleep and can hold shards, but there are {found}", layout.nodes())]
@@ -224,12 +224,15 @@ impl CodingRules {
             return Err(CodingObstacle::Young { left });
         }
         for id in holders {
+            // Its tasks would fail, and its backoff would then delay repair.
+            let lacks_space = row.form_on(id) == Form::Whole && !topology.has_space(id);
             match nodes.node(id) {
                 Some(node) if !node.handles_shards() => return Err(CodingObstacle::OldHolder(id.clone())),
                 Some(node) if node.disk.terms.may_sleep() => {
                     return Err(CodingObstacle::SleepingHolder(id.clone()));
                 }
-                Some(node) if node.accepts_copies() && node.justifies_deletion(row.created_at) => {}
+                Some(node)
+                    if !lacks_space && node.accepts_copies() && node.justifies_deletion(row.created_at) => {}
                 Some(_) | None => return Err(CodingObstacle::BusyHolder(id.clone())),
             }
         }

@@ -320,7 +320,6 @@ impl<N: NodeLookup> Planner<'_, N> {
 
     fn change_form(&mut self, id: &ChunkId, row: &ChunkRow, node: &NodeId, piece: Piece) {
         self.finding.has_work = true;
-        // A node that is nearly full needs the conversion most, and refuses the shard only if it does not fit.
         if self.memory.backoff_until(node, self.round.now).is_none() && !self.round.nodes.is_late(node) {
             self.plan_copy((id, row), node, TaskReason::Coding, piece, None);
         }
