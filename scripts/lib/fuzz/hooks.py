@@ -36,6 +36,7 @@ def before_call(context: Any, case: Any, kwargs: dict[str, Any]) -> None:
         # More data shards also need at least two copies.
         case.body["data_shards"] = (case.body.get("data_shards") or 0) % 2
         case.body["encryption"] = "optional" if case.body.get("encryption") else ""
+        case.body["public"] = "off" if case.body.get("public") else ""
         for lifetime in ["keep_deleted", "expire_after"]:
             case.body[lifetime] = "30d" if case.body.get(lifetime) else ""
     if case.operation.path.endswith("/files"):
