@@ -62,10 +62,13 @@ where
     };
     let suffice =
         |positions: &mut dyn Iterator<Item = &usize>| strength(positions.map(|at| Some(shards[*at]))) > 0;
-    let (mut opening, mut reading) = (FuturesUnordered::new(), FuturesUnordered::new());
+    let mut opening = FuturesUnordered::new();
+    let mut reading = FuturesUnordered::new();
     let mut unasked = if size <= MAX_CHUNK { 0..shards.len() } else { 0..0 };
-    let (mut pieces, mut running) = (Vec::new(), BTreeSet::new());
-    let (mut has_mismatch, mut is_overdue) = (false, false);
+    let mut pieces = Vec::new();
+    let mut running = BTreeSet::new();
+    let mut has_mismatch = false;
+    let mut is_overdue = false;
     loop {
         // After a mismatch, one further shard allows new combinations.
         while (is_overdue || running.is_empty() || !suffice(&mut running.iter().chain(&assembly.delivered)))

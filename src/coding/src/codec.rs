@@ -109,7 +109,8 @@ pub(crate) fn decode(shards: &[(Shard, &[u8])], length: usize) -> Result<Vec<u8>
         let width = STRIPE.min(length - offset);
         decoder.reset(data, PARITY_SHARDS.into(), width)?;
         for (shard, bytes) in shards {
-            let (index, stripe) = (usize::from(shard.index()), &bytes[offset..offset + width]);
+            let index = usize::from(shard.index());
+            let stripe = &bytes[offset..offset + width];
             if shard.is_parity() {
                 decoder.add_recovery_shard(index - data, stripe)?;
             } else {

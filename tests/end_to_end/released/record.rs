@@ -179,7 +179,9 @@ async fn fill_below_policy(rest: &Rest) {
 
 /// Creates a policy with data shards, and a file whose chunk has them.
 async fn fill_with_shards(node: &TestNode) {
-    let (rest, chunk, size) = (node.rest(), blake3::hash(b"coded").to_string(), 1 << 20);
+    let rest = node.rest();
+    let chunk = blake3::hash(b"coded").to_string();
+    let size = 1 << 20;
     let policy = json!({"prefix": "shards-", "copies": 2, "data_shards": 2});
     send(&rest, "POST", "/policies", policy).await;
     let chunks = json!([{"chunk_id": chunk, "hash": chunk, "size": size, "index": 0}]);

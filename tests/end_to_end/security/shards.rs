@@ -21,7 +21,8 @@ async fn holder_of_a_shard_reads_the_others_only_for_a_client_with_a_ticket() {
         200
     );
     let content = "confidential ".repeat(1_000);
-    let (chunk, reader) = (hash(&content), network.token("reader", "client", &["a/"]).await);
+    let chunk = hash(&content);
+    let reader = network.token("reader", "client", &["a/"]).await;
     network.put(&reader, "a/f", &content).await;
     until("the coordinator knows that there are only shards", async || {
         let why = network.get("operator", &format!("/why/chunk/{chunk}")).await.1;

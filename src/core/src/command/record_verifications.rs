@@ -376,7 +376,8 @@ impl RecordVerifications {
         view: &View,
         context: &Context,
     ) -> Vec<(NodeId, TaskReason)> {
-        let (mut after, mut deletions) = (row.clone(), Vec::new());
+        let mut after = row.clone();
+        let mut deletions = Vec::new();
         for copy in after
             .replicas
             .iter_mut()

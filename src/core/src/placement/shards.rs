@@ -17,7 +17,8 @@ impl Topology {
         if !row.has_shards() {
             return self.spread_of(nodes);
         }
-        let (mut whole, mut shards) = (Vec::new(), Vec::<(Shard, u32)>::new());
+        let mut whole = Vec::new();
+        let mut shards = Vec::<(Shard, u32)>::new();
         for (id, leaf) in nodes.iter().filter_map(|id| Some((id, self.leaf_of(id)?))) {
             match row.form_on(id).shard() {
                 None => whole.push(leaf),
@@ -92,9 +93,11 @@ impl Topology {
         shards: usize,
         is_usable: impl Fn(&NodeId, bool) -> bool,
     ) -> Option<&'static str> {
-        let (spread, per_domain) = (self.best_spread(strength), strength.saturating_sub(1));
+        let spread = self.best_spread(strength);
+        let per_domain = strength.saturating_sub(1);
         let is_crowded = |level: &usize| {
-            let (mut room, mut next) = (0, 0);
+            let mut room = 0;
+            let mut next = 0;
             while room < shards && next < self.all_leaves().end {
                 let domain = self.domain(next, *level);
                 next = domain.end;
@@ -113,7 +116,8 @@ impl Topology {
 /// Returns the number of domains with these numbers of shards that must fail, the fullest first, to leave fewer than `data`.
 fn domains_to_fail(mut counts: Vec<usize>, data: u8) -> usize {
     counts.sort_unstable_by_key(|count| Reverse(*count));
-    let (mut left, mut failed): (usize, usize) = (counts.iter().sum(), 0);
+    let mut left: usize = counts.iter().sum();
+    let mut failed: usize = 0;
     for count in counts {
         if left < usize::from(data) {
             break;

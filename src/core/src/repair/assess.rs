@@ -238,7 +238,9 @@ impl ChunkHealth {
         let sources = strength_by(chunk, nodes, |_, copy| copy.is_source);
         let has_source =
             sources > 0 || strength_by(chunk, nodes, |_, copy| copy.is_source || copy.is_last_resort) > 0;
-        let (mut available, mut proven, mut draining) = (Vec::new(), Vec::new(), Vec::new());
+        let mut available = Vec::new();
+        let mut proven = Vec::new();
+        let mut draining = Vec::new();
         for (id, copy) in Standing::of_copies(chunk, nodes) {
             let Some(node) = nodes.node(id).filter(|_| chunk.is_referenced()) else {
                 continue;

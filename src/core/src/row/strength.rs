@@ -8,7 +8,8 @@ use crate::id::NodeId;
 /// Returns the strength of copies on different nodes. `None` is a whole copy.
 pub fn strength_of(copies: impl IntoIterator<Item = Option<Shard>>) -> usize {
     // One bit for each index, so that a shard on two nodes counts once.
-    let (mut whole, mut sets) = (0, [0_u16; MAX_DATA_SHARDS as usize + 1]);
+    let mut whole = 0;
+    let mut sets = [0_u16; MAX_DATA_SHARDS as usize + 1];
     for copy in copies {
         match copy {
             None => whole += 1,

@@ -125,7 +125,8 @@ impl Health {
 
     pub(super) fn shared_domain(&self, row: &ChunkRow, node_map: &NodeMap) -> Option<&'static str> {
         let settings = self.base.settings();
-        let (readable, factor) = (readable_on(row, node_map), settings.replication_factor as usize);
+        let readable = readable_on(row, node_map);
+        let factor = settings.replication_factor as usize;
         node_map
             .topology
             .shared_domain_of(row, &readable, factor, settings.placement())

@@ -45,7 +45,8 @@ pub(super) async fn get(
     headers: &HeaderMap,
     is_proof: bool,
 ) -> Result<Response, ApiError> {
-    let (node, name) = (&state.node, CopyName::of_shard(id, shard));
+    let node = &state.node;
+    let name = CopyName::of_shard(id, shard);
     let opened = node.open(name, move |reader: ChunkReader| {
         if is_proof {
             reader.forget_cached().map(|()| reader)

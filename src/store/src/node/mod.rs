@@ -411,7 +411,8 @@ impl Node {
             (shard_sources::shard_of(other), answer)
         };
         let mut answers: FuturesUnordered<_> = others.iter().map(ask).collect();
-        let (mut present, mut is_denied) = (Vec::from_iter(kept.map(Some)), false);
+        let mut present = Vec::from_iter(kept.map(Some));
+        let mut is_denied = false;
         while let Some((shard, answer)) = answers.next().await {
             match answer {
                 Ok(Ok(true)) => present.push(shard),

@@ -100,7 +100,8 @@ async fn ask(
             .map(|source| timeout(read_time(task), read(source))),
     )
     .await;
-    let (mut readings, mut sent) = (Vec::new(), Vec::new());
+    let mut readings = Vec::new();
+    let mut sent = Vec::new();
     for (at, result) in results.into_iter().enumerate() {
         let keep = |(address, bytes)| {
             sent.push((

@@ -272,7 +272,8 @@ impl Node {
                 .filter_map(|(source, _)| shard_of(source))
                 .collect();
             let open = |at: usize| {
-                let ((source, client), shard) = (&readers[at], shards[at]);
+                let (source, client) = &readers[at];
+                let shard = shards[at];
                 let body = self.open_shard(
                     (id, size),
                     (source, shard),

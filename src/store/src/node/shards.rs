@@ -32,7 +32,8 @@ impl Node {
             file.extend(trailer.to_bytes());
             Ok::<_, ChunkError>(file)
         });
-        let (name, file) = (CopyName::of_shard(id, shard), encoding.await??);
+        let name = CopyName::of_shard(id, shard);
+        let file = encoding.await??;
         let existing = self.on_disks(move |disks| disks.shards_of(id)).await??;
         let has_other = existing.iter().any(|other| *other != name);
         let _permit = if has_other {

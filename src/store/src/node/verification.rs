@@ -178,7 +178,8 @@ impl Verifier {
             self.is_slow
                 .store(began.elapsed() > *node.heartbeat.borrow() * 2, Ordering::Relaxed);
         }
-        let (mut result, mut good) = (report_for(task), GoodCopies::new());
+        let mut result = report_for(task);
+        let mut good = GoodCopies::new();
         for (source, reading) in readings {
             let node_id = source.node_id.clone();
             match reading {

@@ -293,7 +293,8 @@ impl<W: World> Story<'_, W> {
 
     /// Reads a file that has recovered, as a client that knows no shards.
     pub(super) async fn check_readable_without_shards(&self, id: &str) -> Result<(), Finding> {
-        let (version, nodes) = (&self.ledger.files[id][0], self.world.readable());
+        let version = &self.ledger.files[id][0];
+        let nodes = self.world.readable();
         let is_coded = |chunk: &String| nodes.iter().any(|node| node.shards.contains_key(chunk));
         let is_served = |chunk: &String| strength(&nodes, chunk) > 0;
         if !version.chunks.iter().any(is_coded) || !version.chunks.iter().all(is_served) {

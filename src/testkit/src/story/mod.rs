@@ -434,7 +434,8 @@ impl<W: World> Story<'_, W> {
         }
         let after = self.world.truth();
         self.ledger.excuse_shards(&before, &after);
-        let (mut had, has) = (count_copies(&before), count_copies(&after));
+        let mut had = count_copies(&before);
+        let has = count_copies(&after);
         for chunk in self.world.take_destroyed() {
             let left = has.get(&chunk).copied().unwrap_or_default();
             had.insert(chunk, left + 1);

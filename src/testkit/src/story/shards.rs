@@ -57,7 +57,8 @@ pub fn falsify(name: &str, file: &[u8], dice: &mut Dice) -> Option<Vec<u8>> {
 /// A shard is good if it belongs to the content that the shards yield, or else to a whole copy. If there is neither, the
 /// checksum has to do for too few shards, and none is good among enough.
 pub fn decode_disks(mut nodes: Vec<(NodeTruth, Files)>) -> Vec<NodeTruth> {
-    let (mut whole, mut shards) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut whole = BTreeMap::new();
+    let mut shards = BTreeMap::<_, Vec<_>>::new();
     for (node, (truth, files)) in nodes.iter_mut().enumerate() {
         for (name, file) in std::mem::take(files) {
             let Some((chunk, shard)) = parse_name(&name) else {
@@ -122,7 +123,8 @@ fn false_files(chunk: &str, files: &[ShardFile], whole: Option<&Vec<u8>>) -> Vec
 
 /// Returns the number of these nodes that must be lost to make a chunk unreadable.
 pub fn strength<'n>(nodes: impl IntoIterator<Item = &'n NodeTruth>, chunk: &str) -> usize {
-    let (mut whole, mut shards) = (0, Vec::new());
+    let mut whole = 0;
+    let mut shards = Vec::new();
     // Nodes with several shards choose last, so that they take none that another node needs.
     let mut nodes: Vec<_> = nodes.into_iter().collect();
     nodes.sort_by_key(|node| node.shards.get(chunk).map(BTreeSet::len));

@@ -123,7 +123,8 @@ impl<W: World> Story<'_, W> {
         if !self.faults.iter().any(|(_, kind, _)| *kind == Kind::ReadOnlyDisk) {
             return Ok(None);
         }
-        let (nodes, readable) = (self.world.truth(), self.world.readable());
+        let nodes = self.world.truth();
+        let readable = self.world.readable();
         for (chunk, registered) in self.registered_chunks().await? {
             let explained = self.ask(&["chunks", &registered.id, "explain"]).await?;
             let is_recorded = |id: &str| {

@@ -104,7 +104,8 @@ impl Scene {
 fn rules_and_format_agree_about_shards() {
     assert_eq!(row::MAX_CODED_CHUNK.get(), zephyrfs_coding::MAX_CHUNK);
     for name in (0..9).flat_map(|data| (0..18).map(move |index| format!("{data}-{index}"))) {
-        let (rule, format) = (row::Shard::named(&name), name.parse::<zephyrfs_coding::Shard>());
+        let rule = row::Shard::named(&name);
+        let format = name.parse::<zephyrfs_coding::Shard>();
         assert_eq!(rule.is_some(), format.is_ok(), "{name}");
         let Some((rule, format)) = rule.zip(format.ok()) else {
             continue;
@@ -138,7 +139,8 @@ fn dry_run_foresees_the_space_and_the_traffic() {
         let scene = Scene::with_whole_file(7, 1).await;
         let change = json!({"prefix": "", "data_shards": 4, "dry_run": true});
         let answer = scene.post(&["policies"], change).await;
-        let (effect, size) = (&answer["effect"], CHUNKS * CHUNK);
+        let effect = &answer["effect"];
+        let size = CHUNKS * CHUNK;
         assert_eq!(effect["bytes_saved"], size * 3 / 2, "{answer}");
         assert_eq!(effect["conversion_traffic"], size * 9 / 2, "{answer}");
         assert_eq!(effect["nodes_needed"], 6);
@@ -179,7 +181,9 @@ fn shards_survive_the_loss_of_any_zone() {
     in_virtual_time(async {
         let scene = Scene::with_coded_file(8, 3).await;
         let nodes = scene.world.truth();
-        for (zone, chunk) in (0..3).flat_map(|zone| nodes[0].held().map(move |chunk| (zone, chunk))) {
+        let chunks: BTreeSet<_> = nodes.iter().flat_map(NodeTruth::held).collect();
+        assert_eq!(chunks.len(), CHUNKS);
+        for (zone, chunk) in (0..3).flat_map(|zone| chunks.iter().map(move |chunk| (zone, chunk))) {
             let others = nodes.iter().enumerate().filter(|(node, _)| node % 3 != zone);
             assert_eq!(strength(others.map(|(_, node)| node), chunk), 1);
         }

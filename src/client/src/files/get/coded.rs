@@ -56,7 +56,8 @@ impl Reader {
         }
         let _turn = self.transfer.window.turn_to_decode(chunk.stored_size).await;
         let open = |at: usize| {
-            let (node, shard): (&ListedNode, Shard) = (holders[at], shards[at]);
+            let node: &ListedNode = holders[at];
+            let shard: Shard = shards[at];
             let length = shard.length(chunk.stored_size);
             let mut load = self.transfer.files.speeds.request(&node.id, length);
             async move {
@@ -80,7 +81,8 @@ impl Reader {
                 })
             }
         };
-        let (began, suspects) = (Instant::now(), &self.transfer.suspects);
+        let began = Instant::now();
+        let suspects = &self.transfer.suspects;
         let assembly = assemble((chunk.hash, chunk.stored_size), &shards, open).await?;
         for at in assembly.silent {
             suspects.blame_if_silent(&holders[at].id, began);

@@ -76,7 +76,8 @@ impl Reader {
         let mut may_move = true;
         let mut failures = Failures::default();
         let mut backoff = Backoff::default();
-        let (mut holders, mut shards) = (chunk.holders.clone(), chunk.shards.clone());
+        let mut holders = chunk.holders.clone();
+        let mut shards = chunk.shards.clone();
         let mut about_shards = BTreeMap::new();
         for attempt in 1.. {
             let nodes = self
@@ -371,10 +372,10 @@ impl Reader {
         }
         match self.transfer.suspects.failure(&node.id) {
             Some(failure) if failure.has_hung => {
-                drop(failures.reasons.insert(node.id.clone(), failure.reason))
+                failures.reasons.insert(node.id.clone(), failure.reason);
             }
             Some(failure) if failure.forbids_requests() => {
-                drop(failures.busy.insert(node.id.clone(), failure))
+                failures.busy.insert(node.id.clone(), failure);
             }
             Some(_) | None => return true,
         }

@@ -93,7 +93,8 @@ impl<N: NodeLookup> Planner<'_, N> {
             self.plan_copy((chunk.id, chunk.row), target, chunk.reason, chunk.piece, None);
             return;
         };
-        let (topology, size) = (self.round.topology, chunk.piece.size(chunk.row.size));
+        let topology = self.round.topology;
+        let size = chunk.piece.size(chunk.row.size);
         let mut nodes = chunk.kept.clone();
         nodes.push(from.clone());
         let is_worth_it = match chunk.reason {

@@ -57,11 +57,10 @@ impl Files {
 
     /// Returns what an operator should know about a coded layout in this network.
     pub(super) async fn notes_about(&self, layout: Layout) -> Result<Vec<String>, ServiceError> {
-        let (nodes, rules) = (
-            self.placement.cached_node_map(None).await?,
-            self.base.coding_rules(),
-        );
-        let (topology, obstacle) = (&nodes.topology, self.obstacle_to(layout).await?);
+        let nodes = self.placement.cached_node_map(None).await?;
+        let rules = self.base.coding_rules();
+        let topology = &nodes.topology;
+        let obstacle = self.obstacle_to(layout).await?;
         let mut notes = Vec::new();
         if let Some(obstacle) = &obstacle {
             notes.push(format!("No chunk can be converted yet: {obstacle}."));
@@ -81,10 +80,8 @@ impl Files {
             rules.min_size
         ));
         let tolerated = |spread| topology.tolerance(spread).into_iter().skip(1);
-        let (as_copies, as_shards) = (
-            topology.best_spread(layout.strength),
-            topology.best_spread_of_shards(layout.nodes(), layout.data),
-        );
+        let as_copies = topology.best_spread(layout.strength);
+        let as_shards = topology.best_spread_of_shards(layout.nodes(), layout.data);
         for ((level, before), (_, after)) in tolerated(as_copies).zip(tolerated(as_shards)) {
             if obstacle.is_none() && after < before {
                 notes.push(format!(

@@ -107,7 +107,8 @@ impl Estimate {
             .layout_of(id, &chunk.row, self.factor)
             .unwrap_or(Layout::new(wanted, 1));
         if wanted > 0 && chunk.stored > 0 && (layout.is_coded() || chunk.layout.is_coded()) {
-            let (effect, size) = (&mut self.effect, chunk.row.size);
+            let effect = &mut self.effect;
+            let size = chunk.row.size;
             let saved = chunk.layout.space(size).to_wire() - layout.space(size).to_wire();
             effect.saved = effect.saved.saturating_add(saved);
             effect.conversion_traffic = effect
@@ -202,7 +203,8 @@ impl Files {
                         .await?
                         .value;
                     for (id, row) in &view.files {
-                        let (applied, expires) = (new.policies.applied_to(id), expires(id, row));
+                        let applied = new.policies.applied_to(id);
+                        let expires = expires(id, row);
                         estimate.effect.expiring_files += u64::from(expires && !id.is_current());
                         estimate.effect.expiring_current_files += u64::from(expires && id.is_current());
                         for chunk in row

@@ -44,11 +44,9 @@ impl Health {
         if !row.is_referenced() || row.codings.is_empty() && !row.has_shards() {
             return None;
         }
-        let (rules, policy, now) = (
-            self.base.coding_rules(),
-            self.base.repair_policy(),
-            self.base.now(),
-        );
+        let rules = self.base.coding_rules();
+        let policy = self.base.repair_policy();
+        let now = self.base.now();
         let health = assess(row, nodes, now, &policy);
         let target = rules.target(id, row, &nodes.topology, &policy);
         let wanted = match rules.layout_of(id, row, policy.wanted) {
