@@ -14,6 +14,7 @@ use zephyrfs_proto::coordinator::{
 };
 use zephyrfs_runtime::panics::isolate;
 
+use super::upload::in_own_task;
 use super::{CALLS, CallerFiles, DIGESTS, Digests, Incoming, Object, Revision, WriteTarget};
 use crate::failure::{Code, Failure, Result, found};
 
@@ -82,6 +83,7 @@ pub(crate) struct StoredPart {
 }
 
 /// The parts of one multipart upload, by their names.
+#[derive(Clone)]
 pub(crate) struct MultipartUpload {
     pub(crate) files: CallerFiles,
     pub(crate) file_id: String,
@@ -151,15 +153,20 @@ impl MultipartUpload {
             offset,
             ..WriteTarget::at_start(self.file_id.clone(), ending)
         };
-        let digests = self.files.store(target, content).await?.digests;
-        // The upload may have ended meanwhile.
-        if let Err(failure) = self.open(&self.session).await {
-            if failure.code == Code::NoSuchUpload {
-                self.discard(&self.name_of(number)).await?;
+        let upload = self.clone();
+        // A client that cancels closes its connection first. The part must not stay then.
+        in_own_task(async move {
+            let digests = upload.files.store(target, content).await?.digests;
+            // The upload may have ended meanwhile.
+            if let Err(failure) = upload.open(&upload.session).await {
+                if failure.code == Code::NoSuchUpload {
+                    upload.discard(&upload.name_of(number)).await?;
+                }
+                return Err(failure);
             }
-            return Err(failure);
-        }
-        Ok(digests)
+            Ok(digests)
+        })
+        .await
     }
 
     /// Ends the upload. Of an abort and a completion, only one succeeds.

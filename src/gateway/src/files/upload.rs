@@ -103,7 +103,7 @@ impl StreamSource for BodySource {
 }
 
 /// There, a failed upload releases its segments even if the client has gone.
-async fn in_own_task<T: Send + 'static>(
+pub(super) async fn in_own_task<T: Send + 'static>(
     upload: impl Future<Output = Result<T>> + Send + 'static,
 ) -> Result<T> {
     let finished = tokio::spawn(isolate(Box::pin(upload))).await;
