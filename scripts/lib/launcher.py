@@ -1,7 +1,9 @@
 """Starts the programs for benchmarks, and ends them."""
 
 import contextlib
+import itertools
 import os
+import random
 import socket
 import subprocess
 import time
@@ -19,9 +21,18 @@ def wait_for(condition: Callable[[], object], what: str, seconds: float = 180, p
         time.sleep(pause)
 
 
+def is_free(port: int) -> bool:
+    try:
+        socket.create_server(("", port)).close()
+    except OSError:
+        return False
+    return True
+
+
 def free_ports(count: int) -> list[int]:
-    with contextlib.ExitStack() as stack:
-        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
+    """These are below the ports that the kernel hands out, which any connection could take before a server binds them."""
+    candidates = random.SystemRandom().sample(range(25_000, 32_000), 1_000)
+    return list(itertools.islice(filter(is_free, candidates), count))
 
 
 class Launcher:
