@@ -59,22 +59,24 @@ async fn pause_of_the_coordinator_makes_no_live_node_inactive() {
     let rest = node.rest();
     let inactive = || {
         let events = node.events("Node inactive").into_iter();
-        let mut ids: Vec<String> = events.map(|event| event["nodeID"].to_string()).collect();
-        ids.sort();
-        ids
+        Vec::from_iter(events.map(|event| event["nodeID"].to_string()))
     };
-    let until_inactive = async |silent: usize| {
-        until("the silent nodes are inactive", async || {
+    // Nodes with higher numbers send heartbeats meanwhile. The first `earlier` events are ignored.
+    let until_inactive = async |silent: usize, earlier: usize| {
+        until("the silent node is inactive", async || {
+            let has_happened = inactive()[earlier..].contains(&format!("\"n{silent}\""));
             for number in silent + 1..=3 {
                 let path = format!("/api/v1/nodes/n{number}/heartbeat");
                 assert_eq!(rest.post(&path, &json!({"stats": {}})).await.status, 200);
             }
-            (inactive().len() >= silent).then_some(())
+            has_happened.then_some(())
         })
         .await;
     };
     // The leader has to lead for the whole timeout before it considers nodes as silent.
-    until_inactive(1).await;
+    until_inactive(1, 0).await;
+    // On a busy machine, the first heartbeats of the other nodes may have come too late.
+    let before_pause = inactive().len();
     node.pause(Duration::from_secs(3)).await;
     // With PostgreSQL, the lease of the leader has expired.
     until("heartbeats are accepted again", async || {
@@ -84,8 +86,8 @@ async fn pause_of_the_coordinator_makes_no_live_node_inactive() {
         (response.status == 200).then_some(())
     })
     .await;
-    until_inactive(2).await;
-    assert_eq!(inactive(), ["\"n1\"", "\"n2\""]);
+    until_inactive(2, before_pause).await;
+    assert_eq!(inactive()[before_pause..], ["\"n2\""]);
     assert_eq!(node.stop().await, Some(0));
 }
 

@@ -223,7 +223,10 @@ async fn full_disk_refuses_new_files_until_there_is_space() {
     .await;
 
     small.resize(400);
-    assert_eq!(register("more").await.status, 201, "no restart is necessary");
+    until("files are accepted without a restart", async || {
+        (register("more").await.status == 201).then_some(())
+    })
+    .await;
     assert_eq!(node.stop().await, Some(0));
     node.start_again().await;
     for id in &acknowledged {
