@@ -1,13 +1,17 @@
 //! Reed-Solomon encoding and decoding. It checks no content.
+//!
+//! The code is linear, so each shard is a weighted sum of any set of shards that restores the chunk. The library's coder would work
+//! on all possible shards at once. It therefore only yields the weights, and its engine computes the sums that are needed.
 
 use std::borrow::Cow;
 
+use reed_solomon_simd::engine::{DefaultEngine, Engine as _, GfElement, tables, utils};
 use reed_solomon_simd::{ReedSolomonDecoder, ReedSolomonEncoder};
 
-use crate::shard::{PARITY_SHARDS, Shard};
+use crate::shard::{BLOCK, PARITY_SHARDS, Shard};
 
-/// Bytes of each shard that are coded at a time. The library needs 16 times as much memory, and has a fixed cost for each step.
-const STRIPE: usize = 128 << 10;
+/// Bytes of each shard that are coded at a time. They stay in the processor's first cache.
+const STRIPE: usize = 8 << 10;
 
 /// The shards do not fit together. Callers in this crate check that first, so it is a bug.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -25,54 +29,119 @@ pub enum CodingError {
 /// # Errors
 /// [`CodingError`].
 pub fn encode(content: &[u8], shard: Shard) -> Result<Vec<u8>, CodingError> {
-    let length = shard.length(content.len() as u64) as usize;
-    let mut bytes = Vec::with_capacity(length);
-    encode_stripes(content, &[shard], |_, _, stripe| bytes.extend_from_slice(stripe))?;
+    let mut bytes = Vec::with_capacity(shard.length(content.len() as u64) as usize);
+    encode_stripes(content, shard, |stripe| bytes.extend_from_slice(stripe))?;
     Ok(bytes)
 }
 
-/// Passes each stripe of each of these shards to `take`, with the shard's position in the list and the stripe's offset.
-/// They must have the same number of data shards.
+/// Passes the stripes of one shard to `take`, in their order.
 pub(crate) fn encode_stripes(
     content: &[u8],
-    shards: &[Shard],
-    mut take: impl FnMut(usize, usize, &[u8]),
+    shard: Shard,
+    mut take: impl FnMut(&[u8]),
 ) -> Result<(), CodingError> {
-    let Some(first) = shards.first() else {
+    let data = usize::from(shard.data());
+    let index = usize::from(shard.index());
+    let length = shard.length(content.len() as u64) as usize;
+    let slice = |index: usize, offset: usize, width: usize| padded(content, index * length + offset, width);
+    if !shard.is_parity() {
+        stripes(length).for_each(|(offset, width)| take(&slice(index, offset, width)));
         return Ok(());
-    };
-    let data = usize::from(first.data());
-    let length = first.length(content.len() as u64) as usize;
-    let mut encoder = None;
-    if shards.iter().any(|shard| shard.is_parity()) {
-        encoder = Some(ReedSolomonEncoder::new(
-            data,
-            PARITY_SHARDS.into(),
-            length.min(STRIPE),
-        )?);
     }
-    for offset in (0..length).step_by(STRIPE) {
-        let width = STRIPE.min(length - offset);
-        let original = |index: usize| padded(content, index * length + offset, width);
-        let mut parity = None;
-        if let Some(encoder) = &mut encoder {
-            encoder.reset(data, PARITY_SHARDS.into(), width)?;
-            for index in 0..data {
-                encoder.add_original_shard(original(index))?;
-            }
-            parity = Some(encoder.encode()?);
-        }
-        for (position, shard) in shards.iter().enumerate() {
-            let index = usize::from(shard.index());
-            if shard.is_parity() {
-                let stripe = parity.as_ref().and_then(|parity| parity.recovery(index - data));
-                take(position, offset, stripe.ok_or(CodingError::Incomplete(index))?);
-            } else {
-                take(position, offset, &original(index));
-            }
-        }
+    let mut encoder = ReedSolomonEncoder::new(data, PARITY_SHARDS.into(), BLOCK)?;
+    for position in 0..data {
+        encoder.add_original_shard(unit_block(position))?;
     }
+    let encoded = encoder.encode()?;
+    let weights = encoded
+        .recovery(index - data)
+        .ok_or(CodingError::Incomplete(index))?;
+    add_up(&weights_in(weights, data), length, slice, take);
     Ok(())
+}
+
+/// Returns the padded content. The caller passes as many distinct shards as there are data shards, each of this length.
+pub(crate) fn decode(shards: &[(Shard, &[u8])], length: usize) -> Result<Vec<u8>, CodingError> {
+    let data = shards.len();
+    let mut decoder = ReedSolomonDecoder::new(data, PARITY_SHARDS.into(), BLOCK)?;
+    for (position, (shard, _)) in shards.iter().enumerate() {
+        let index = usize::from(shard.index());
+        if shard.is_parity() {
+            decoder.add_recovery_shard(index - data, unit_block(position))?;
+        } else {
+            decoder.add_original_shard(index, unit_block(position))?;
+        }
+    }
+    let decoded = decoder.decode()?;
+
+    let mut content = Vec::with_capacity(data * length);
+    for index in 0..data {
+        let received = shards
+            .iter()
+            .find(|(shard, _)| usize::from(shard.index()) == index);
+        if let Some((_, bytes)) = received {
+            content.extend_from_slice(bytes);
+            continue;
+        }
+        let weights = decoded
+            .restored_original(index)
+            .ok_or(CodingError::Incomplete(index))?;
+        add_up(
+            &weights_in(weights, data),
+            length,
+            |position, offset, width| Cow::Borrowed(&shards[position].1[offset..offset + width]),
+            |stripe| content.extend_from_slice(stripe),
+        );
+    }
+    Ok(content)
+}
+
+/// Returns a block in which the element at this position is one, and all others are zero. If the library codes one such block for
+/// each source, each element of a result is the weight of one source.
+fn unit_block(position: usize) -> [u8; BLOCK] {
+    std::array::from_fn(|at| u8::from(at == position))
+}
+
+/// Returns the first elements of a block. It has the low bytes of all its elements first, and then the high ones.
+fn weights_in(block: &[u8], count: usize) -> Vec<GfElement> {
+    let (low, high) = block.split_at(BLOCK / 2);
+    let elements = low.iter().zip(high).take(count);
+    elements
+        .map(|(low, high)| GfElement::from_le_bytes([*low, *high]))
+        .collect()
+}
+
+/// Passes the stripes of a weighted sum to `take`. `source` returns the stripe of the source at a position, given its offset and width.
+fn add_up<'s>(
+    weights: &[GfElement],
+    length: usize,
+    source: impl Fn(usize, usize, usize) -> Cow<'s, [u8]>,
+    mut take: impl FnMut(&[u8]),
+) {
+    let engine = DefaultEngine::new();
+    let logarithms = &tables::get_exp_log().log;
+    let mut sum = [[0; BLOCK]; STRIPE / BLOCK];
+    let mut term = sum;
+    for (offset, width) in stripes(length) {
+        let sum = &mut sum[..width / BLOCK];
+        let term = &mut term[..width / BLOCK];
+        sum.fill([0; BLOCK]);
+        // Zero has no logarithm.
+        for (position, weight) in weights.iter().enumerate().filter(|(_, weight)| **weight != 0) {
+            term.as_flattened_mut()
+                .copy_from_slice(&source(position, offset, width));
+            engine.mul(term, logarithms[usize::from(*weight)]);
+            utils::xor(sum, term);
+        }
+        take(sum.as_flattened());
+    }
+}
+
+/// Returns the offset and the width of each stripe of a shard.
+fn stripes(length: usize) -> impl Iterator<Item = (usize, usize)> {
+    (0..length)
+        .step_by(STRIPE)
+        .map(move |offset| (offset, STRIPE.min(length - offset)))
 }
 
 /// Returns a stretch of the content, with zeros beyond its end.
@@ -86,40 +155,4 @@ fn padded(content: &[u8], start: usize, width: usize) -> Cow<'_, [u8]> {
             Cow::Owned(stretch)
         }
     }
-}
-
-/// Returns the padded content. The caller passes as many distinct shards as there are data shards, each of this length.
-pub(crate) fn decode(shards: &[(Shard, &[u8])], length: usize) -> Result<Vec<u8>, CodingError> {
-    let data = shards.len();
-    let mut content = Vec::with_capacity(data * length);
-    for index in 0..data {
-        match shards
-            .iter()
-            .find(|(shard, _)| usize::from(shard.index()) == index)
-        {
-            Some((_, bytes)) => content.extend_from_slice(bytes),
-            None => content.resize(content.len() + length, 0),
-        }
-    }
-    if !shards.iter().any(|(shard, _)| shard.is_parity()) {
-        return Ok(content);
-    }
-    let mut decoder = ReedSolomonDecoder::new(data, PARITY_SHARDS.into(), length.min(STRIPE))?;
-    for offset in (0..length).step_by(STRIPE) {
-        let width = STRIPE.min(length - offset);
-        decoder.reset(data, PARITY_SHARDS.into(), width)?;
-        for (shard, bytes) in shards {
-            let index = usize::from(shard.index());
-            let stripe = &bytes[offset..offset + width];
-            if shard.is_parity() {
-                decoder.add_recovery_shard(index - data, stripe)?;
-            } else {
-                decoder.add_original_shard(index, stripe)?;
-            }
-        }
-        for (index, stripe) in decoder.decode()?.restored_original_iter() {
-            content[index * length + offset..][..width].copy_from_slice(stripe);
-        }
-    }
-    Ok(content)
 }

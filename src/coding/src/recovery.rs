@@ -22,6 +22,18 @@ impl Piece {
     fn fits(&self, chunk_size: u64) -> bool {
         self.bytes.len() as u64 == self.shard.length(chunk_size)
     }
+
+    /// Returns true if these are the bytes of its shard of this content.
+    ///
+    /// # Errors
+    /// [`CodingError`].
+    pub fn is_shard_of(&self, content: &[u8]) -> Result<bool, CodingError> {
+        let mut rest = Some(self.bytes.as_slice());
+        encode_stripes(content, self.shard, |stripe| {
+            rest = rest.and_then(|rest| rest.strip_prefix(stripe));
+        })?;
+        Ok(rest.is_some_and(<[u8]>::is_empty))
+    }
 }
 
 /// Returns the content with this hash and size; `None` if no set of the pieces yields it. Earlier pieces are tried first.
@@ -52,20 +64,11 @@ pub fn recover(pieces: &[Piece], hash: Hash, size: u64) -> Result<Option<Vec<u8>
 /// # Errors
 /// [`CodingError`].
 pub fn false_pieces(content: &[u8], pieces: &[Piece]) -> Result<Vec<usize>, CodingError> {
-    let mut is_false: Vec<_> = pieces
-        .iter()
-        .map(|piece| !piece.fits(content.len() as u64))
-        .collect();
-    for data in pieces.iter().map(|piece| piece.shard.data()).unique() {
-        let alike: Vec<_> = pieces
-            .iter()
-            .positions(|piece| piece.shard.data() == data)
-            .collect();
-        let shards: Vec<_> = alike.iter().map(|position| pieces[*position].shard).collect();
-        encode_stripes(content, &shards, |at, offset, stripe| {
-            let position = alike[at];
-            is_false[position] |= pieces[position].bytes.get(offset..offset + stripe.len()) != Some(stripe);
-        })?;
+    let mut positions = Vec::new();
+    for (position, piece) in pieces.iter().enumerate() {
+        if !piece.is_shard_of(content)? {
+            positions.push(position);
+        }
     }
-    Ok(is_false.into_iter().positions(|is_false| is_false).collect())
+    Ok(positions)
 }

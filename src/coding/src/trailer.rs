@@ -19,18 +19,18 @@ impl Trailer {
 
     /// Returns the trailer for the bytes of a shard.
     pub fn of(chunk: Hash, chunk_size: u64, shard: Shard, bytes: &[u8]) -> Self {
-        let checksum = Self::hasher(chunk, chunk_size, shard).update(bytes).finalize();
+        let checksum = Self::checksum(chunk, chunk_size, shard, blake3::hash(bytes));
         Self { chunk_size, checksum }
     }
 
-    /// Returns the hasher that yields the checksum after the shard's bytes. It covers the name too, so a renamed file is damaged.
-    pub fn hasher(chunk: Hash, chunk_size: u64, shard: Shard) -> Hasher {
-        let mut hasher = Hasher::new_derive_key("zephyrfs shard file 1");
-        hasher
+    /// Returns the checksum for a shard whose bytes have this hash. It covers the name too, so a renamed file is damaged.
+    pub fn checksum(chunk: Hash, chunk_size: u64, shard: Shard, of_bytes: Hash) -> Hash {
+        Hasher::new_derive_key("zephyrfs shard file 1")
             .update(chunk.as_bytes())
-            .update(&[shard.data(), shard.index()]);
-        hasher.update(&chunk_size.to_le_bytes());
-        hasher
+            .update(&[shard.data(), shard.index()])
+            .update(&chunk_size.to_le_bytes())
+            .update(of_bytes.as_bytes())
+            .finalize()
     }
 
     /// Reads the end of a file.

@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::Range;
 
-use blake3::{Hash, Hasher};
+use blake3::Hasher;
 use zephyrfs_client::proofs::{Mismatch, ProofCheck, ProvenRange};
 use zephyrfs_coding::Trailer;
 use zephyrfs_runtime::direct::Block;
@@ -17,8 +17,7 @@ pub(crate) const PART: usize = 256 << 10;
 /// An open chunk or shard. Reads it from start to end, and returns the last part only if the content is undamaged.
 #[derive(Debug)]
 pub(crate) struct ChunkReader {
-    /// The id of a whole chunk, or the checksum of a shard.
-    expected: Hash,
+    name: CopyName,
     /// The end of a shard's file. It is not part of the content.
     trailer: Option<Trailer>,
     file: Box<dyn OpenFile>,
@@ -31,7 +30,7 @@ pub(crate) struct ChunkReader {
 impl ChunkReader {
     pub(super) fn new(id: CopyName, file: Box<dyn OpenFile>) -> io::Result<Self> {
         let mut reader = Self {
-            expected: id.chunk.hash(),
+            name: id,
             trailer: None,
             size: file.size()?,
             file,
@@ -49,8 +48,7 @@ impl ChunkReader {
             if shard.length(trailer.chunk_size) != reader.size {
                 return Err(damaged(Mismatch));
             }
-            *reader.hasher = Trailer::hasher(id.chunk.hash(), trailer.chunk_size, shard);
-            (reader.expected, reader.trailer) = (trailer.checksum, Some(trailer));
+            reader.trailer = Some(trailer);
         }
         Ok(reader)
     }
@@ -83,10 +81,22 @@ impl ChunkReader {
         read_part(&*self.file, self.position..self.size, part)?;
         self.hasher.update(part);
         self.position += part.len() as u64;
-        if self.position == self.size && self.hasher.finalize() != self.expected {
+        if self.position == self.size && !self.is_intact() {
             return Err(damaged(Mismatch));
         }
         Ok(())
+    }
+
+    /// Returns true if what was read has the chunk's id, or the checksum of the shard.
+    fn is_intact(&self) -> bool {
+        let chunk = self.name.chunk.hash();
+        let found = self.hasher.finalize();
+        match self.name.shard.zip(self.trailer) {
+            Some((shard, trailer)) => {
+                Trailer::checksum(chunk, trailer.chunk_size, shard, found) == trailer.checksum
+            }
+            None => found == chunk,
+        }
     }
 
     /// Reads everything to check it.
@@ -118,7 +128,7 @@ impl ChunkReader {
 
     /// Reads only these leaves, and checks each of them against their proof.
     pub(crate) fn leaves(self, range: &ProvenRange, proof: &[u8]) -> io::Result<RangeReader> {
-        let mut check = ProofCheck::new(range.clone(), self.expected);
+        let mut check = ProofCheck::new(range.clone(), self.name.chunk.hash());
         check.accept(proof).map_err(damaged)?;
         Ok(RangeReader {
             file: self.file,

@@ -1,6 +1,6 @@
 //! Changes the form in which the node has a chunk. It always has the new file, durably, before it deletes an old one.
 
-use zephyrfs_coding::{Shard, Trailer, encode};
+use zephyrfs_coding::{Piece, Shard, Trailer, encode};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics::blocking;
 
@@ -20,20 +20,20 @@ impl Node {
     ) -> Result<(), ChunkError> {
         let size = content.len() as u64;
         let encoding = blocking(move || {
-            let mut file = encode(&content, shard)?;
-            let trailer = Trailer::of(id.hash(), size, shard, &file);
+            let bytes = encode(&content, shard)?;
+            let trailer = Trailer::of(id.hash(), size, shard, &bytes);
+            let piece = Piece { shard, bytes };
             // Faulty memory could otherwise leave a false shard with a valid checksum, which this node would never find.
-            let again = Trailer::of(id.hash(), size, shard, &encode(&content, shard)?);
+            let is_repeatable = piece.is_shard_of(&content)?;
             let found = blake3::hash(&content);
-            if again != trailer || !id.is_hash(&found) {
+            if !is_repeatable || !id.is_hash(&found) {
                 tracing::error!(chunk_id = %id, "Two encodings of a chunk differ; test this machine's memory");
                 return Err(DiskError::WrongContent { chunk: id, found }.into());
             }
-            file.extend(trailer.to_bytes());
-            Ok::<_, ChunkError>(file)
+            Ok::<_, ChunkError>((piece.bytes, trailer))
         });
         let name = CopyName::of_shard(id, shard);
-        let file = encoding.await??;
+        let (bytes, trailer) = encoding.await??;
         let existing = self.on_disks(move |disks| disks.shards_of(id)).await??;
         let has_other = existing.iter().any(|other| *other != name);
         let _permit = if has_other {
@@ -48,8 +48,9 @@ impl Node {
             return self.report(only).await;
         }
         let storing = self.on_disks(move |disks| {
-            let mut new = disks.begin(name, Some(file.len() as u64))?;
-            new.write(&file)?;
+            let mut new = disks.begin(name, Some((bytes.len() + Trailer::LENGTH) as u64))?;
+            new.write(&bytes)?;
+            new.write(&trailer.to_bytes())?;
             new.finish(name)
         });
         storing.await??;

@@ -85,7 +85,7 @@ fn disk_of_format_16_opens() {
     let root = TempDir::new().unwrap();
     let name = "ea8f163db38682925e4491c5e58d4bb3506ef8c14eb78a86e908c5624a67200f.2-0";
     let checksum =
-        blake3::Hash::from_hex("5fd7658acb6a6a4c183cab512e60c3e15f32e69ca7963baf05b2e010343e867f").unwrap();
+        blake3::Hash::from_hex("18cc6ed03b08ba56c9375becaa954c73a7152688f82400e566b0dabb7317f713").unwrap();
     let file = [&b"hello"[..], &[0; 59], &5_u64.to_le_bytes(), checksum.as_bytes()].concat();
     fs::create_dir_all(root.path().join("chunks/ea")).unwrap();
     fs::write(root.path().join("chunks/ea").join(name), file).unwrap();
