@@ -356,7 +356,7 @@ fn backup_from_before_or_after_a_conversion_finds_the_files() {
 
 #[test]
 fn random_stories_of_networks_with_coding_that_once_failed_keep_all_properties() {
-    for seed in [469, 907, 1740, 2337] {
+    for seed in [469, 907, 1740, 2337, 2630] {
         let plan = Plan::random(seed, &Kind::all(), EVENTS);
         assert_eq!(simulate(&plan).0.finding, None, "seed {seed}");
     }

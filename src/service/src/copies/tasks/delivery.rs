@@ -84,6 +84,8 @@ impl Copies {
     ) -> Result<Delivery, ServiceError> {
         let all = ReadSet {
             node_tasks: nodes.iter().map(|node| (node.clone(), MAX_TASKS_READ)).collect(),
+            // A witness need not have a copy, and its kind decides what it is told to read.
+            nodes: nodes.to_vec(),
             copy_nodes: true,
             cluster: true,
             ..ReadSet::default()
