@@ -574,10 +574,16 @@ impl World for Simulation {
                         | Kind::OtherCluster
                 )
             );
+            // Clients get the address of whichever twin has registered last.
+            let has_hidden_twin = node.fault == Some(Kind::ClonedNode)
+                && node
+                    .companion
+                    .is_some_and(|twin| self.network.is_behind_closed_router(&format!("n{twin}")));
             let truth = NodeTruth {
                 id: node.id.clone(),
                 is_serving: node.origin == Kind::NewNode
                     && !is_astray
+                    && !has_hidden_twin
                     && node.disks.iter().any(Option::is_some)
                     && self.network.reaches(&node.id),
                 ..NodeTruth::default()
