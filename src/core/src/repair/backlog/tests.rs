@@ -126,6 +126,23 @@ fn change_of_a_node_starts_the_scans_that_it_needs() {
 }
 
 #[test]
+fn pass_follows_the_first_look_for_shard_nodes_and_each_further_node() {
+    let mut backlog = idle();
+    for (ids, expected) in [
+        (&["a", "b"][..], Some(PassReason::Spread)),
+        (&["a", "b"], None),
+        (&["a"], None),
+        (&["a", "c"], Some(PassReason::Spread)),
+    ] {
+        let nodes = ids.iter().map(|id| store(id).capability("shards", "1"));
+        backlog.look_for_shard_nodes(&node_map(nodes));
+        start_round(&mut backlog, NOW);
+        assert_eq!(pass_reason(&backlog), expected, "{ids:?}");
+        end_pass(&mut backlog);
+    }
+}
+
+#[test]
 fn pass_follows_if_the_domains_allow_another_spread() {
     let stores = |ids: &[&str]| node_map(ids.iter().copied().map(store));
     for (nodes, most_copies, expected) in [
