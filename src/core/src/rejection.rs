@@ -251,7 +251,7 @@ pub enum Rejection {
         reason: String,
     },
     /// A policy forbids plain content.
-    #[error("the policy of {prefix:?} requires encryption; store the file with --encryption-key")]
+    #[error("the policy of {:?} requires encryption; store the file with --encryption-key", if prefix.is_empty() { "/" } else { prefix })]
     #[serde(rename = "NotEncrypted@15")]
     NotEncrypted {
         /// Prefix of the policy.
