@@ -145,6 +145,8 @@ impl BeginUpload {
         ) {
             // The client learns that it has to wait, or that it has tried all nodes.
             Err(_) if before.is_waiting || !self.avoid.is_empty() => {}
+            // The only targets may be nodes whose shards no longer restore the chunk.
+            Err(_) if !before.assigned.is_empty() => {}
             assigned => assigned?,
         }
         Ok(self.targets(row, view, context).1)
