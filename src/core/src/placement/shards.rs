@@ -4,10 +4,12 @@ use std::cmp::Reverse;
 
 use super::PlacementPolicy;
 use super::domain::{LEVEL_NAMES, LEVELS};
+use super::headroom::{Fit, Purpose};
 use super::tolerance::Spread;
 use super::topology::Topology;
 use crate::id::NodeId;
 use crate::row::{ChunkRow, Shard};
+use crate::units::ByteSize;
 
 impl Topology {
     /// Returns for each level the number of domains that must fail to make a chunk unreadable, if it has only its copies on these nodes.
@@ -62,9 +64,10 @@ impl Topology {
             .map(|leaf| (&self.leaf(leaf).id, self.leaf(leaf).weight > 0))
     }
 
-    /// Returns true if a node accepts chunks.
-    pub fn has_space(&self, id: &NodeId) -> bool {
-        self.leaf_of(id).is_some_and(|leaf| self.leaf(leaf).weight > 0)
+    /// Returns true if a node can write a shard beside its whole copy. That may use the space for repair, because the cut frees more.
+    pub fn has_room_to_split(&self, id: &NodeId, shard_size: ByteSize) -> bool {
+        let fit = |leaf| self.leaf(leaf).headroom.fit(0, shard_size.get(), Purpose::Repair);
+        self.leaf_of(id).is_some_and(|leaf| fit(leaf) != Fit::No)
     }
 
     /// Like [`Self::shared_domain`], for the copies of a chunk on these nodes. Its shards are also poorly spread if one domain takes

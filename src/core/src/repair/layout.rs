@@ -79,7 +79,7 @@ impl fmt::Display for Layout {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodingObstacle {
     /// Not all of its files have such a policy.
-    #[error("another file or an earlier version with this chunk needs whole copies")]
+    #[error("not all files and earlier versions with this chunk are under a policy with data shards")]
     Shared,
     /// Its size is outside of the limits.
     #[error("only chunks of {min} to {MAX_CODED_CHUNK} are coded")]
@@ -117,8 +117,11 @@ pub enum CodingObstacle {
     #[error("node {0} has a copy and may sleep; shards need nodes that are always on")]
     SleepingHolder(NodeId),
     /// A node with a whole copy takes no tasks.
-    #[error("node {0} has a copy, and is in maintenance, short of space or traffic, or in doubt")]
+    #[error("node {0} has a copy, and is in maintenance, short of traffic, or in doubt")]
     BusyHolder(NodeId),
+    /// A node must write its shard before it may delete its whole copy.
+    #[error("node {0} has no room for a shard beside its copy; add space, or delete files")]
+    FullHolder(NodeId),
     /// Each shard needs its own node.
     #[error("{layout} needs {} nodes that are in service, have space, never sleep and can hold shards, but there are {found}", layout.nodes())]
     TooFewNodes {
@@ -225,14 +228,18 @@ impl CodingRules {
         }
         for id in holders {
             // Its tasks would fail, and its backoff would then delay repair.
-            let lacks_space = row.form_on(id) == Form::Whole && !topology.has_space(id);
+            let lacks_space = row.form_on(id) == Form::Whole
+                && !topology.has_room_to_split(id, Shard::size(layout.data, row.size));
             match nodes.node(id) {
                 Some(node) if !node.handles_shards() => return Err(CodingObstacle::OldHolder(id.clone())),
                 Some(node) if node.disk.terms.may_sleep() => {
                     return Err(CodingObstacle::SleepingHolder(id.clone()));
                 }
-                Some(node)
-                    if !lacks_space && node.accepts_copies() && node.justifies_deletion(row.created_at) => {}
+                Some(node) if node.accepts_copies() && node.justifies_deletion(row.created_at) => {
+                    if lacks_space {
+                        return Err(CodingObstacle::FullHolder(id.clone()));
+                    }
+                }
                 Some(_) | None => return Err(CodingObstacle::BusyHolder(id.clone())),
             }
         }
@@ -284,6 +291,42 @@ impl Layout {
         match topology.crowded_level(self.strength, shards, is_usable) {
             Some(level) => Err(CodingObstacle::Spread { layout: self, level }),
             None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CodingObstacle, CodingRules, Layout};
+    use crate::id::NodeId;
+    use crate::placement::PlacementPolicy;
+    use crate::row::CopyState::Stored;
+    use crate::test_nodes::{NOW, chunk, node_map, store};
+    use crate::units::{ByteSize, Millis};
+
+    #[test]
+    fn holder_that_is_full_for_uploads_splits_its_copy_until_it_is_full_for_repair() {
+        let rules = CodingRules {
+            min_size: ByteSize::ZERO,
+            min_age: Millis::new(0),
+            max_nodes: 10,
+        };
+        let row = chunk(&[("a", Stored), ("b", Stored)]);
+        let holders = ["a", "b"].map(NodeId::from);
+        let placement = PlacementPolicy {
+            geographic_spread: false,
+        };
+        for (percent, expected) in [(92, Ok(())), (96, Err(CodingObstacle::FullHolder("a".into())))] {
+            let stores = [store("a").filled(percent), store("b"), store("c")];
+            let nodes = node_map(stores.map(|node| node.capability("shards", "1")));
+            let checked = rules.check_conversion(
+                (&row, &holders),
+                Layout::new(2, 2),
+                (&nodes, &nodes.topology),
+                placement,
+                NOW,
+            );
+            assert_eq!(checked, expected);
         }
     }
 }

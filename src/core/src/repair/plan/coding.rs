@@ -195,7 +195,12 @@ impl<N: NodeLookup> Planner<'_, N> {
         if !row.has_shards() {
             return ControlFlow::Continue(());
         }
-        if is_changing || matches!(obstacle, CodingObstacle::BusyHolder(_)) {
+        if is_changing
+            || matches!(
+                obstacle,
+                CodingObstacle::BusyHolder(_) | CodingObstacle::FullHolder(_)
+            )
+        {
             return ControlFlow::Break(None);
         }
         // Shards that add nothing would only take space, and crowded ones are less safe than whole copies.
