@@ -56,11 +56,14 @@ impl Files {
     }
 
     /// Returns what an operator should know about a coded layout in this network.
-    pub(super) async fn notes_about(&self, layout: Layout) -> Result<Vec<String>, ServiceError> {
+    pub(super) async fn notes_about(
+        &self,
+        layout: Layout,
+        obstacle: Option<CodingObstacle>,
+    ) -> Result<Vec<String>, ServiceError> {
         let nodes = self.placement.cached_node_map(None).await?;
         let rules = self.base.coding_rules();
         let topology = &nodes.topology;
-        let obstacle = self.obstacle_to(layout).await?;
         let mut notes = Vec::new();
         if let Some(obstacle) = &obstacle {
             notes.push(format!("No chunk can be converted yet: {obstacle}."));

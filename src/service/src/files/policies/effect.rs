@@ -61,6 +61,10 @@ struct Estimate {
     effect: PolicyEffect,
     factor: usize,
     coding: CodingRules,
+    /// The new layout, if the nodes cannot hold it.
+    impossible: Option<Layout>,
+    /// Some chunk would lose its shards for that reason.
+    loses_shards: bool,
     shared: BTreeMap<ChunkId, ChangedChunk>,
 }
 
@@ -102,10 +106,17 @@ impl Estimate {
         } else {
             0
         };
-        let layout = self
+        let whole = Layout::new(wanted, 1);
+        let mut layout = self
             .coding
             .layout_of(id, &chunk.row, self.factor)
-            .unwrap_or(Layout::new(wanted, 1));
+            .unwrap_or(whole);
+        // Repair does not wait for nodes. A chunk that needs more strength or other shards gets whole copies meanwhile.
+        let needs_other_shards = chunk.layout.is_coded() && chunk.layout.data != layout.data;
+        if self.impossible == Some(layout) && (wanted > chunk.wanted_before || needs_other_shards) {
+            self.loses_shards |= chunk.layout.is_coded();
+            layout = whole;
+        }
         if wanted > 0 && chunk.stored > 0 && (layout.is_coded() || chunk.layout.is_coded()) {
             let effect = &mut self.effect;
             let size = chunk.row.size;
@@ -138,6 +149,10 @@ impl Estimate {
         std::mem::take(&mut self.shared)
             .iter()
             .for_each(|(id, chunk)| self.count(id, chunk));
+        if self.loses_shards {
+            let note = "Coded chunks go back to whole copies, because the nodes cannot hold the new layout.";
+            self.effect.notes.insert(0, note.to_owned());
+        }
         PolicyEffect {
             is_complete,
             ..self.effect
@@ -167,12 +182,16 @@ impl Files {
             },
             factor: self.base.settings().replication_factor as usize,
             coding: self.base.coding_rules(),
+            impossible: None,
+            loses_shards: false,
             shared: BTreeMap::new(),
         };
         let layout = self.layout_below(prefix, &new.policies);
         if layout.is_coded() {
             estimate.effect.nodes_needed = layout.nodes();
-            estimate.effect.notes = self.notes_about(layout).await?;
+            let obstacle = self.obstacle_to(layout).await?;
+            estimate.impossible = obstacle.is_some().then_some(layout);
+            estimate.effect.notes = self.notes_about(layout, obstacle).await?;
         }
         for (stage, prefix) in super::places(prefix) {
             let mut scan = self.base.scan_files((stage, &prefix), freshness, None);
