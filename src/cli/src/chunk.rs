@@ -59,7 +59,7 @@ fn render_chunk(chunk: &ChunkDetails) -> String {
         ("Index", chunk.index.to_string()),
         ("File", display::text(&chunk.file_id)),
         ("Created", display::time(chunk.created_at)),
-        ("Nodes", display::text(&chunk.stored_at_nodes.join(", "))),
+        ("Nodes", display::holders(&chunk.stored_at_nodes, &chunk.shards)),
     ])
 }
 

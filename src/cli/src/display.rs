@@ -101,6 +101,15 @@ pub fn escaped(text: &str) -> String {
     escaped
 }
 
+/// Lists the nodes of a chunk, each with its shard if it has one.
+pub(crate) fn holders(nodes: &[String], shards: &[String]) -> String {
+    let describe = |(position, node): (usize, &String)| match shards.get(position) {
+        Some(shard) if !shard.is_empty() => format!("{node} (shard {shard})"),
+        Some(_) | None => node.clone(),
+    };
+    text(&Vec::from_iter(nodes.iter().enumerate().map(describe)).join(", "))
+}
+
 #[cfg(test)]
 mod tests {
     use super::{duration, duration_text, escaped, size, text, time, usage};

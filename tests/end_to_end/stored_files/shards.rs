@@ -117,6 +117,11 @@ async fn encrypted_files_ranges_and_earlier_versions_are_read_with_two_nodes_off
         .ask("file put @secret --id secret --encryption-key @key")
         .await;
     network.until_layout((0, 18)).await;
+    let shown = network.run(&["file", "show", "f", "-o", "table"]).await.stdout;
+    assert!(
+        shown.contains("6 shards") && shown.contains("(shard 4-5)"),
+        "{shown}"
+    );
     for (holder, _) in &network.data_shards()[..2] {
         network.stores[*holder].kill().await;
     }

@@ -190,6 +190,7 @@ fn render(file: &AddedFile) -> String {
             id: &chunk.chunk_id,
             size: signed(chunk.size),
             nodes: &chunk.nodes,
+            shards: &[],
         })));
     }
     text

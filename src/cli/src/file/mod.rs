@@ -303,6 +303,7 @@ fn render_file(response: GetFileInfoResponse) -> String {
             id: &chunk.chunk_id,
             size: chunk.size,
             nodes: &chunk.stored_at_nodes,
+            shards: &chunk.shards,
         })));
     }
     text
@@ -317,6 +318,8 @@ struct ChunkRow<'c> {
     size: i64,
     /// Nodes that store the chunk or are assigned to it.
     nodes: &'c [String],
+    /// The shard on each of them, if any has one.
+    shards: &'c [String],
 }
 
 fn chunk_table<'c>(chunks: impl IntoIterator<Item = ChunkRow<'c>>) -> String {
@@ -328,13 +331,18 @@ fn chunk_table<'c>(chunks: impl IntoIterator<Item = ChunkRow<'c>>) -> String {
         ("NODES", Align::Left),
     ];
     let row = |chunk: ChunkRow<'_>| {
-        let nodes: Vec<_> = chunk.nodes.iter().map(|node| display::escaped(node)).collect();
+        let shards = chunk.shards.iter().filter(|shard| !shard.is_empty()).count();
+        let copies = match chunk.nodes.len().saturating_sub(shards) {
+            whole if shards == 0 => whole.to_string(),
+            0 => format!("{shards} shards"),
+            whole => format!("{whole} + {shards} shards"),
+        };
         vec![
             chunk.index.to_string(),
             display::text(chunk.id),
             display::size(chunk.size),
-            chunk.nodes.len().to_string(),
-            display::text(&nodes.join(", ")),
+            copies,
+            display::holders(chunk.nodes, chunk.shards),
         ]
     };
     table::rows(&header, chunks.into_iter().map(row))

@@ -410,7 +410,9 @@ impl PolicyComparison {
             let is_own = self.at_source.own(&region.source, setting).is_some();
             let begins_here =
                 region.source == self.source || self.at_target.own(&region.target, setting).is_some();
-            if is_own || begins_here && setting.weakens(old, new) {
+            // Whole copies are as safe as shards, but take more space.
+            let ends_coding = setting == Setting::DataShards && new == Some(1) && old != new;
+            if is_own || begins_here && (setting.weakens(old, new) || ends_coding) {
                 differences.push(Difference { setting, old, new });
             }
         }
@@ -445,6 +447,7 @@ mod tests {
                     ("expire", span) => policy.expire_after = span.to_owned(),
                     ("encryption", rule) => policy.encryption = rule.to_owned(),
                     ("copies", copies) => policy.copies = copies.parse().unwrap(),
+                    ("shards", shards) => policy.data_shards = shards.parse().unwrap(),
                     (_, bytes) => policy.quota = bytes.parse().unwrap(),
                 }
             }
@@ -493,6 +496,19 @@ mod tests {
                 "b/raw/ has another policy than home/a/raw/: the number of copies is 3 instead of 5",
                 "b/tmp/ has another policy than home/a/tmp/: the expiry of files is 30d instead of never",
             ]
+        );
+    }
+
+    #[test]
+    fn file_that_leaves_a_coded_folder_is_told_so() {
+        assert_eq!(
+            texts(&compare(&["a/ shards=4"], "a/f", "b/f").changes(&["a/f"])),
+            ["b/f has another policy than a/f: the number of data shards is 1 (whole copies) instead of 4"]
+        );
+        assert!(
+            compare(&["b/ shards=4"], "a/f", "b/f")
+                .changes(&["a/f"])
+                .is_empty()
         );
     }
 
