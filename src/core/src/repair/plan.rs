@@ -468,9 +468,12 @@ impl<N: NodeLookup> Planner<'_, N> {
             summary.is_poorly_spread = topology
                 .shared_domain_of(row, &readable, policy.wanted, placement)
                 .is_some();
-            summary.may_be_readable = condition.is_unreadable()
-                && Standing::of_copies(row, nodes)
-                    .any(|(_, copy)| copy.reason == Reason::OnFaultyDisk && copy.is_last_resort);
+            let may_be_on_disk = |(node, copy): (&NodeId, Standing)| {
+                let is_being_replaced = row.state_on(node) == Some(CopyState::Fetching);
+                copy.is_last_resort && (copy.reason == Reason::OnFaultyDisk || is_being_replaced)
+            };
+            summary.may_be_readable =
+                condition.is_unreadable() && Standing::of_copies(row, nodes).any(may_be_on_disk);
         }
         let wanted = row.wanted(self.round.policy.wanted);
         let mut holders = row

@@ -261,7 +261,9 @@ impl NodeRow {
                     && (self.disk_fault() == Some(DiskFault::ReadOnly)
                         || self.drain().is_some() && self.kind().hides_read_only_disks())
             }
-            CopyState::Stored | CopyState::Fetching | CopyState::Deleting => false,
+            // Repair may have told it to replace the copy on that disk.
+            CopyState::Fetching => chunk.was_stored() && self.disk_fault() == Some(DiskFault::ReadOnly),
+            CopyState::Stored | CopyState::Deleting => false,
         }
     }
 
