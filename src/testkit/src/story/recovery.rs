@@ -143,12 +143,12 @@ impl<W: World> Story<'_, W> {
         }
         self.settle(limit).await?;
         match self.check_quiet(QUIET).await {
-            // This wave may have waited out a long pause, and a conversion the backoff of a node. After it, the network must be quiet
-            // for longer than such a pause.
+            // A wave of moves, each of which ends with a trim, may have waited out a long pause, and a conversion the backoff of a
+            // node. After it, the network must be quiet for longer than such a pause.
             Err(finding)
-                if [r#""class":"rebalance""#, r#""class":"coding""#]
+                if ["rebalance", "trim", "coding"]
                     .iter()
-                    .any(|class| finding.to_string().contains(class)) =>
+                    .any(|class| finding.to_string().contains(&format!(r#""class":"{class}""#))) =>
             {
                 self.settle(limit).await?;
                 self.check_quiet(QUIET + REBALANCING_PAUSE).await?;

@@ -106,7 +106,10 @@ fn false_files(chunk: &str, files: &[ShardFile], whole: Option<&Vec<u8>>) -> Vec
     }
     let decode = || {
         let pieces: Vec<_> = files.iter().map(|file| file.piece.clone()).collect();
-        let content = recover(&pieces, chunk.parse().unwrap(), files[0].chunk_size).unwrap();
+        // A disk may be listed twice, and the decoder tries only so many sets.
+        let mut distinct = pieces.clone();
+        distinct.dedup();
+        let content = recover(&distinct, chunk.parse().unwrap(), files[0].chunk_size).unwrap();
         match content.as_ref().or(whole) {
             Some(content) => false_pieces(content, &pieces).unwrap(),
             None if strength_of(0, pieces.iter().map(|piece| piece.shard)) == 0 => Vec::new(),
@@ -124,7 +127,7 @@ fn false_files(chunk: &str, files: &[ShardFile], whole: Option<&Vec<u8>>) -> Vec
 /// Returns the number of these nodes that must be lost to make a chunk unreadable.
 pub fn strength<'n>(nodes: impl IntoIterator<Item = &'n NodeTruth>, chunk: &str) -> usize {
     let mut whole = 0;
-    let mut shards = Vec::new();
+    let mut shards: Vec<Shard> = Vec::new();
     // Nodes with several shards choose last, so that they take none that another node needs.
     let mut nodes: Vec<_> = nodes.into_iter().collect();
     nodes.sort_by_key(|node| node.shards.get(chunk).map(BTreeSet::len));
@@ -133,8 +136,11 @@ pub fn strength<'n>(nodes: impl IntoIterator<Item = &'n NodeTruth>, chunk: &str)
             whole += 1;
         } else if let Some(own) = node.shards.get(chunk) {
             // All shards of a node are lost together, so only one of them counts.
-            let unseen = own.iter().find(|shard| !shards.contains(*shard));
-            shards.extend(unseen.copied());
+            let unseen = own.iter().filter(|shard| !shards.contains(*shard));
+            let in_its_set =
+                |shard: &&Shard| shards.iter().filter(|other| other.data() == shard.data()).count();
+            let best = unseen.max_by_key(in_its_set).copied();
+            shards.extend(best);
         }
     }
     strength_of(whole, shards)

@@ -356,8 +356,43 @@ fn backup_from_before_or_after_a_conversion_finds_the_files() {
 
 #[test]
 fn random_stories_of_networks_with_coding_that_once_failed_keep_all_properties() {
-    for seed in [469, 907, 1740, 2337, 2630] {
+    for seed in [469, 907, 1632, 1740, 2337, 2630] {
         let plan = Plan::random(seed, &Kind::all(), EVENTS);
         assert_eq!(simulate(&plan).0.finding, None, "seed {seed}");
     }
+}
+
+#[test]
+fn lost_file_can_be_stored_again_on_the_nodes_with_its_last_shards() {
+    in_virtual_time(async {
+        let mut scene = Scene::with_coded_file(6, 1).await;
+        let content = scene.world.get("file".to_owned()).await.unwrap();
+        for node in 0..3 {
+            scene.suffer(Kind::DeadNode, node, 0).await;
+        }
+        sleep(MINUTE * 3).await;
+        let stored = scene.world.put("file".to_owned(), content.clone().into(), 2);
+        stored.await.unwrap();
+        assert!(scene.lowest_strength() >= 2);
+        scene.assert_all_clients_read(&content).await;
+    });
+}
+
+#[test]
+fn dry_run_foresees_whole_copies_if_a_wider_layout_lacks_nodes() {
+    in_virtual_time(async {
+        let scene = Scene::with_coded_file(6, 1).await;
+        let mut change = json!({"prefix": "", "copies": 4, "dry_run": true});
+        let answer = scene.post(&["policies"], change.clone()).await;
+        let growth = i64::try_from(CHUNKS * CHUNK * 5 / 2).unwrap();
+        assert_eq!(answer["effect"]["bytes_saved"], -growth, "{answer}");
+        assert!(
+            answer["notes"].to_string().contains("go back to whole copies"),
+            "{answer}"
+        );
+
+        change["dry_run"] = false.into();
+        scene.post(&["policies"], change).await;
+        scene.until_files((4 * CHUNKS, 0), 3).await;
+    });
 }
