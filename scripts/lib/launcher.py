@@ -30,7 +30,7 @@ def is_free(port: int) -> bool:
 
 
 def free_ports(count: int) -> list[int]:
-    """These are below the ports that the kernel hands out, which any connection could take before a server binds them."""
+    """Avoids the ports that the kernel hands out, which any connection could take before a server binds them."""
     candidates = random.SystemRandom().sample(range(25_000, 32_000), 1_000)
     return list(itertools.islice(filter(is_free, candidates), count))
 
