@@ -23,7 +23,7 @@ use super::support::{
     MAX_WAIT, confirmation, database, file, leader, options_with_counts, proposal, register_nodes, set_quota,
     sql, start, start_with, wait_until,
 };
-use super::usage::USAGE_DIFFERENCES;
+use super::usage::assert_stored_usage;
 use crate::PostgresEngine;
 use crate::error::StoreError;
 use crate::load::{LoadMode, load};
@@ -209,7 +209,7 @@ async fn concurrent_writes_keep_rows_events_and_totals_consistent() {
     let mut recount = Totals::default();
     rows.iter().for_each(|row| recount.count(row));
     assert_eq!(engines[0].totals().value, recount);
-    assert_eq!(sql("hammer", USAGE_DIFFERENCES), "");
+    assert_stored_usage("hammer", &rows);
     for engine in &engines {
         engine.stop().await;
     }

@@ -8,7 +8,7 @@ use std::time::Instant;
 use proptest::test_runner::{Config, TestRunner};
 use zephyrfs_core::engine::{Engine as _, EventsError};
 use zephyrfs_core::model::Model;
-use zephyrfs_core::row::{Row, uses};
+use zephyrfs_core::row::Row;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{DumpDigest, Dumper, Totals};
 use zephyrfs_testkit::conformance::sequences;
@@ -17,6 +17,7 @@ use super::proxy::{HeldCommits, faulty_proxy};
 use super::support::{
     MAX_WAIT, database, file, leader, node, register_nodes, sql, start, startup_error, wait_until,
 };
+use super::usage::assert_stored_usage;
 use crate::PostgresEngine;
 use crate::exchange::{Access, ExchangeError, Export, Import};
 
@@ -134,24 +135,7 @@ fn random_rows_survive_import_and_export() {
         let (read, index, totals) = runtime.block_on(export(&url));
         assert_eq!((read.len(), digest_of(&read)), (rows.len(), digest_of(&rows)));
         assert_eq!((index, totals), (AppliedIndex::new(last + 1), *model.totals()));
-        let mut usage = BTreeMap::<String, (u64, u64)>::new();
-        for row in &rows {
-            if let Row::Chunk(_, chunk) = row {
-                for (node, size) in uses(chunk) {
-                    let (copies, bytes) = usage.entry(node.to_string()).or_default();
-                    *copies += 1;
-                    *bytes += size.get();
-                }
-            }
-        }
-        let counted = sql(
-            "exchange",
-            "SELECT node_id || ' ' || copies || ' ' || bytes FROM node_usage ORDER BY node_id",
-        );
-        let expected = usage
-            .iter()
-            .map(|(node, (copies, bytes))| format!("{node} {copies} {bytes}"));
-        assert_eq!(counted, expected.collect::<Vec<_>>().join("\n"));
+        assert_stored_usage("exchange", &rows);
         let everything = "TRUNCATE policies, tokens, nodes, node_disks, heartbeats, files, chunks, chunk_replicas, chunk_sharers, releases, requests, tasks";
         sql("exchange", everything);
         Ok(())

@@ -1,24 +1,42 @@
 //! Usage of nodes, and drains, which finish by it.
 
+use std::collections::BTreeMap;
+
 use zephyrfs_core::command::{
     FinishDrains, LocationChange, NodeStateChange, SetNodeState, UpdateChunkLocations,
 };
 use zephyrfs_core::engine::{Engine as _, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::row::{AfterDrain, Usage};
+use zephyrfs_core::row::{AfterDrain, Row, Usage, uses};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, ReadSet, Response};
+use zephyrfs_testkit::dumps::dumped_rows;
 
 use super::support::{
     MAX_WAIT, database, file, let_another_lead, proposal, register_nodes, sql, start, wait_until,
 };
 use crate::PostgresEngine;
 
-/// Differences between the stored usage and the usage according to the rows.
-pub(super) const USAGE_DIFFERENCES: &str = "WITH counted AS (SELECT node_id, copies, bytes FROM node_usage \
-    WHERE (copies, bytes) <> (0, 0)), lies AS (SELECT node_id, count(*) AS copies, sum(size_bytes) AS bytes FROM chunk_replicas \
-    JOIN chunks USING (chunk_id) WHERE state = 'stored' AND home_file_id IS NOT NULL GROUP BY node_id) \
-    (TABLE counted EXCEPT TABLE lies) UNION ALL (TABLE lies EXCEPT TABLE counted)";
+/// Checks the stored usage against a new count of these rows. SQL cannot count them, because it does not know the size of a shard.
+pub(super) fn assert_stored_usage(database: &str, rows: &[Row]) {
+    let mut usage = BTreeMap::<&str, (u64, u64)>::new();
+    for row in rows {
+        if let Row::Chunk(_, chunk) = row {
+            for (node, size) in uses(chunk) {
+                let (copies, bytes) = usage.entry(node.as_str()).or_default();
+                *copies += 1;
+                *bytes += size.get();
+            }
+        }
+    }
+    let counted: Vec<_> = usage
+        .iter()
+        .map(|(node, (copies, bytes))| format!("{node} {copies} {bytes}"))
+        .collect();
+    let stored = "SELECT node_id || ' ' || copies || ' ' || bytes FROM node_usage \
+                  WHERE (copies, bytes) <> (0, 0) ORDER BY node_id";
+    assert_eq!(sql(database, stored), counted.join("\n"));
+}
 
 async fn change(engine: &PostgresEngine, chunk: &str, change: LocationChange) {
     let command = Command::UpdateChunkLocations(UpdateChunkLocations {
@@ -72,7 +90,7 @@ async fn usage_is_exact_before_and_after_events_are_numbered() {
     sql("usage", "UPDATE coordinator SET leader_until = now()");
     wait_until("the events have sequence numbers", || sql("usage", placed) == "0").await;
     assert_eq!(usage(&engine).await, both);
-    assert_eq!(sql("usage", USAGE_DIFFERENCES), "");
+    assert_stored_usage("usage", &dumped_rows(&engine).await.unwrap().1);
 
     let drain = proposal(Command::SetNodeState(SetNodeState {
         missing: zephyrfs_core::Usage::default(),
