@@ -90,7 +90,7 @@ async fn usage_is_exact_before_and_after_events_are_numbered() {
     sql("usage", "UPDATE coordinator SET leader_until = now()");
     wait_until("the events have sequence numbers", || sql("usage", placed) == "0").await;
     assert_eq!(usage(&engine).await, both);
-    assert_stored_usage("usage", &dumped_rows(&engine).await.unwrap().1);
+    assert_stored_usage("usage", &dumped_rows(&*engine).await.unwrap().1);
 
     let drain = proposal(Command::SetNodeState(SetNodeState {
         missing: zephyrfs_core::Usage::default(),
