@@ -136,6 +136,8 @@ fn random_rows_survive_import_and_export() {
         assert_eq!((read.len(), digest_of(&read)), (rows.len(), digest_of(&rows)));
         assert_eq!((index, totals), (AppliedIndex::new(last + 1), *model.totals()));
         assert_stored_usage("exchange", &rows);
+        let empty_nodes = "SELECT node_id FROM node_usage WHERE copies = 0";
+        assert_eq!(sql("exchange", empty_nodes), "");
         let everything = "TRUNCATE policies, tokens, nodes, node_disks, heartbeats, files, chunks, chunk_replicas, chunk_sharers, releases, requests, tasks";
         sql("exchange", everything);
         Ok(())

@@ -17,8 +17,15 @@ use super::support::{
 };
 use crate::PostgresEngine;
 
-/// Checks the stored usage against a new count of these rows. SQL cannot count them, because it does not know the size of a shard.
+/// Checks the stored usage against two new counts. SQL counts the copies without the core's help.
+/// It does not know the size of a shard, so the bytes are summed from these rows.
 pub(super) fn assert_stored_usage(database: &str, rows: &[Row]) {
+    let stored_copies = "SELECT node_id, copies FROM node_usage WHERE copies <> 0 ORDER BY node_id";
+    let counted_copies = "SELECT node_id, count(*) FROM chunk_replicas JOIN chunks USING (chunk_id) \
+                          WHERE state = 'stored' AND home_file_id IS NOT NULL \
+                          GROUP BY node_id ORDER BY node_id";
+    assert_eq!(sql(database, stored_copies), sql(database, counted_copies));
+
     let mut usage = BTreeMap::<&str, (u64, u64)>::new();
     for row in rows {
         if let Row::Chunk(_, chunk) = row {
