@@ -44,7 +44,7 @@ class Status:
 class Cluster:
     """One replica on each host. `addresses_of` gives the addresses that a replica's name resolves to."""
 
-    def __init__(self, *hosts, addresses_of=lambda host: [host.site.public_ip], env=None, settings=None):
+    def __init__(self, *hosts, addresses_of=lambda host: [host.site.public_ip], env=None, timers=TIMERS, settings=None):
         self.host = hosts[0]
         self.internet = self.host.site.internet
         self.names = [self.internet.register_name(host.name, addresses_of(host)) for host in hosts]
@@ -60,7 +60,7 @@ class Cluster:
             "COORDINATOR_KEY_FILE": self.directory / "operator/operator.key",
         }
 
-        options = [f"--set={key}={value}" for key, value in (TIMERS | (settings or {})).items()]
+        options = [f"--set={key}={value}" for key, value in (timers | (settings or {})).items()]
         command = [BINARIES / "coordinator", *options]
         for host, name in zip(hosts, self.names, strict=True):
             host.start("coordinator", command, env, cwd=self.directory / name)

@@ -31,9 +31,13 @@ class Node:
         self.id = host.name
         self.disk = host.directory / "disk"
         replicas = [f"--coordinator={name}:8080" for name in cluster.names]
-        invitation = cluster.run("node", "invite", "--node", self.id, "--zone", self.id, *replicas).strip()
-        command = [BINARIES / "store", "--data", self.disk, *options]
-        self.process = host.start("store", command, {"STORE_JOIN": invitation})
+        self.invitation = cluster.run("node", "invite", "--node", self.id, "--zone", self.id, *replicas).strip()
+        self.options = options
+        self.start()
+
+    def start(self):
+        command = [BINARIES / "store", "--data", self.disk, *self.options]
+        self.process = self.host.start("store", command, {"STORE_JOIN": self.invitation})
 
     def record(self):
         return self.cluster.query("node", "show", self.id)
@@ -79,6 +83,10 @@ def relayed_volunteers(cluster, *names, relays=1):
         node.process.wait_for_log(REACHED_BY_RELAY)
     wait_for_relays(nodes, relays)
     return nodes
+
+
+def sent_by(nodes):
+    return sum(node.host.site.line.sent_bytes for node in nodes)
 
 
 def wait_for_relays(nodes, count):

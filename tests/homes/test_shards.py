@@ -2,7 +2,7 @@
 
 from cluster import Cluster
 from network import Server, at_home
-from programs import RELAY_PORT, Gateway, User, open_volunteers, relayed_volunteers
+from programs import RELAY_PORT, Gateway, User, open_volunteers, relayed_volunteers, sent_by
 from support import RELEASE_0_18, random_files, wait_for
 
 FILES = 4
@@ -20,13 +20,10 @@ def test_conversion_costs_what_its_dry_run_says_and_all_clients_read_through_a_r
     ana.put("videos", files, "--durability=3")
     cluster.wait_until_two_nodes_may_fail()
 
-    def sent():
-        return sum(node.host.site.line.sent_bytes for node in nodes)
-
     def cost_of(action):
-        before = sent()
+        before = sent_by(nodes)
         action()
-        return (sent() - before) / size
+        return (sent_by(nodes) - before) / size
 
     def convert():
         cluster.run(*policy)

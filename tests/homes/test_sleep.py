@@ -5,7 +5,7 @@ import time
 
 from cluster import Cluster
 from network import Server, at_home
-from programs import NODE_PORT, REACHED_DIRECTLY, Node, User, open_volunteers
+from programs import NODE_PORT, REACHED_DIRECTLY, Node, User, open_volunteers, sent_by
 from support import random_files, wait_for
 
 FILE_SIZE = 1_000_000
@@ -30,10 +30,7 @@ def test_night_costs_less_than_a_quarter_of_the_bytes_on_the_laptop(internet):
     User(cluster, Server(internet, "ana")).put("photos", files, "--durability=3")
     cluster.wait_until_two_nodes_may_fail()
 
-    def sent():
-        return sum(node.host.site.line.sent_bytes for node in nodes)
-
-    held, before = len(laptop.chunks()) * FILE_SIZE, sent()
+    held, before = len(laptop.chunks()) * FILE_SIZE, sent_by(nodes)
     laptop.process.child.send_signal(signal.SIGSTOP)
     wait_for(cluster.problems, lambda found: laptop.id in found.get("nodes_asleep", ""), pause=1)
     time.sleep(NIGHT)
@@ -42,6 +39,6 @@ def test_night_costs_less_than_a_quarter_of_the_bytes_on_the_laptop(internet):
     laptop.process.child.send_signal(signal.SIGCONT)
     cluster.wait_until_two_nodes_may_fail()
 
-    cost = sent() - before
+    cost = sent_by(nodes) - before
     print(f"on the laptop: {held}, sent: {cost}")
     assert cost < held / 4

@@ -1,14 +1,10 @@
 """The bytes that cross a volunteer's line."""
 
 from network import Server, at_home
-from programs import Gateway, User, open_volunteers
+from programs import Gateway, User, open_volunteers, sent_by
 from support import random_files, wait_for
 
 MIB = 1 << 20
-
-
-def sent_by(nodes):
-    return sum(node.host.site.line.sent_bytes for node in nodes)
 
 
 def test_audits_move_no_whole_chunks(internet, cluster):
