@@ -204,6 +204,31 @@ fn drain_that_would_crowd_a_zone_brings_whole_copies_back() {
 }
 
 #[test]
+fn whole_copy_that_returns_after_a_conversion_is_explained_as_surplus() {
+    in_virtual_time(async {
+        // Node 0 is in the zone with three nodes, so the others suffice for the shards.
+        let mut scene = Scene::with_whole_file(7, 3).await;
+        let returning_copies = scene.world.truth()[0].chunks.len();
+        assert!(returning_copies > 0);
+        scene.suffer(Kind::Crash, 0, 0).await;
+        scene.set_data_shards(4).await;
+        scene.until_files(CODED, 2).await;
+
+        // The pause keeps the surplus copies.
+        scene.post(&["repair", "pause"], json!({})).await;
+        scene.world.end(Kind::Crash, 0).await;
+        sleep(MINUTE * 3).await;
+        let why = scene.why_file().await;
+        assert!(why.contains("surplus copies are deleted first"), "{why}");
+        assert!(!why.contains("zone"), "{why}");
+        assert_eq!(scene.files(), (returning_copies, 6 * CHUNKS));
+
+        scene.post(&["repair", "resume"], json!({})).await;
+        scene.until_files(CODED, 3).await;
+    });
+}
+
+#[test]
 fn conversion_back_without_space_says_so() {
     in_virtual_time(async {
         let mut scene = Scene::with_coded_file(7, 1).await;

@@ -80,14 +80,18 @@ impl Health {
             .filter(can_be_whole)
             .take(health.wanted)
             .count();
-        let has_surplus = !row.has_shards()
-            && health.available.len() > nodes.topology.copies_to_keep(&health.available, health.wanted);
+        let copies_to_keep = if row.has_shards() {
+            wanted.nodes()
+        } else {
+            nodes.topology.copies_to_keep(&health.available, health.wanted)
+        };
         let obstacle = match (&nodes.brake, checked) {
             _ if row.strength_on(&health.available) < health.wanted => "its repair comes first".to_owned(),
-            (_, Err(obstacle)) if is_forward => obstacle.to_string(),
-            _ if is_forward && has_surplus => {
+            // This comes before the other obstacles, because a surplus copy can make a zone look crowded.
+            _ if is_forward && health.available.len() > copies_to_keep => {
                 "its surplus copies are deleted first, after `coordinator.trim_after`".to_owned()
             }
+            (_, Err(obstacle)) if is_forward => obstacle.to_string(),
             _ if !is_forward && with_room < health.wanted => format!(
                 "{} nodes need space for a whole copy, but only {with_room} have it; add space, or delete files",
                 health.wanted
