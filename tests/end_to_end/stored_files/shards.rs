@@ -67,7 +67,8 @@ impl StorageNetwork {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn file_takes_half_the_space_heals_and_returns_to_copies() {
-    let mut network = StorageNetwork::start(7).await;
+    // A node that stalls on a busy machine is replaced at once, and returns with surplus copies.
+    let mut network = StorageNetwork::start_with(7, &["--set=coordinator.trim_after=0s"]).await;
     let content = network.create("large", 3 * MIB + 300_001);
     network.create("small", 1_000);
     network.put("large", &["--chunk-size", "1MiB"]).await;
@@ -87,7 +88,9 @@ async fn file_takes_half_the_space_heals_and_returns_to_copies() {
     let why = network.ask("why file small").await["summary"].to_string();
     assert!(why.contains("stays whole: only chunks of"), "{why}");
 
-    let (holder, _) = network.data_shards()[0];
+    // Only the first zone has a spare node. A loss in another one would bring whole copies back.
+    let has_shard = |at: &usize| network.stores[*at].chunks().keys().any(|name| is_shard(name));
+    let holder = [0, 3, 6].into_iter().find(has_shard).unwrap();
     network.stores.remove(holder).kill().await;
     assert!(network.get("large").await == content);
     network.until_layout((3, 24)).await;
