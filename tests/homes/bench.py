@@ -1,4 +1,4 @@
-"""Measurements that take too long for a test, or need an idle machine. docs/reference/performance.md has the command."""
+"""Measurements that take too long for a test, or need an idle machine. Run them with optimized binaries."""
 
 import statistics
 import time
