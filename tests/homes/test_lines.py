@@ -96,4 +96,5 @@ def test_idle_leader_sends_less_than_600_mb_a_day(internet):
         return sent * 86_400 / (time.monotonic() - began)
 
     # The pace of a LAN needs over 1,000 MB. It slows down once all replicas have measured their lines.
-    wait_for(busiest_line_per_day, lambda sent: sent < 600_000_000)
+    sent = wait_for(busiest_line_per_day, lambda sent: sent < 600_000_000)
+    print(f"the leader sends {sent / 1e6:.0f} MB a day")
