@@ -2,7 +2,7 @@
 
 use zephyrfs_core::NodeMap;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{Layout, assess};
+use zephyrfs_core::repair::{CodingObstacle, Layout, assess};
 use zephyrfs_core::row::{ChunkRow, CopyState, Form};
 
 use crate::health::Health;
@@ -85,13 +85,18 @@ impl Health {
         } else {
             nodes.topology.copies_to_keep(&health.available, health.wanted)
         };
+        let has_surplus = health.available.len() > copies_to_keep;
+        let checked = match checked {
+            // A surplus copy can make a zone look crowded.
+            Err(CodingObstacle::Spread { .. }) if has_surplus => Ok(()),
+            checked => checked,
+        };
         let obstacle = match (&nodes.brake, checked) {
             _ if row.strength_on(&health.available) < health.wanted => "its repair comes first".to_owned(),
-            // This comes before the other obstacles, because a surplus copy can make a zone look crowded.
-            _ if is_forward && health.available.len() > copies_to_keep => {
+            (_, Err(obstacle)) if is_forward => obstacle.to_string(),
+            _ if is_forward && has_surplus => {
                 "its surplus copies are deleted first, after `coordinator.trim_after`".to_owned()
             }
-            (_, Err(obstacle)) if is_forward => obstacle.to_string(),
             _ if !is_forward && with_room < health.wanted => format!(
                 "{} nodes need space for a whole copy, but only {with_room} have it; add space, or delete files",
                 health.wanted
