@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import os
 import pty
+import random
 import re
 import select
 import shlex
@@ -40,6 +41,8 @@ PORT = re.compile(r"(?<=[:= -])(80[7-9]\d|8[1-9]\d\d|9[01]\d\d)\b")
 EXIT_CODE = re.compile(r"^(.*\S) +# exit code (\d+)$", re.MULTILINE)
 ESCAPE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 END_OF_BLOCK = re.compile(rb"\x1e(\d+)\x1e")
+# These keep the ports below those of other tests, and below those that the kernel gives to any connection.
+OFFSETS = range(3_000, 10_000)
 TIMEOUT_SECONDS = 90
 LOG_LINES = 15
 
@@ -63,10 +66,9 @@ class Ports:
         named = {8070, 8071, 8080, *map(int, PORT.findall(text))}
         self.ports = named | {port + step for port in named if port % 100 == 80 for step in (10, 11, 12)}
         for _ in range(1000):
-            with ExitStack() as attempt, suppress(OSError, OverflowError):
-                first, *others = sorted(self.ports)
-                self.offset = reserve(0, attempt) - first
-                for port in others:
+            with ExitStack() as attempt, suppress(OSError):
+                self.offset = random.SystemRandom().choice(OFFSETS)
+                for port in self.ports:
                     reserve(port + self.offset, attempt)
                 cleanup.push(attempt.pop_all())
                 return
@@ -83,13 +85,12 @@ class Ports:
         return re.sub(rf"\b({moved})\b", lambda found: str(int(found.group()) - self.offset), text)
 
 
-def reserve(port: int, cleanup: ExitStack) -> int:
-    """Keeps a port bound, so that the kernel gives it to no other program. A server can still use it."""
+def reserve(port: int, cleanup: ExitStack) -> None:
+    """Keeps a port bound, so that no other page takes it. A server can still use it."""
     reservation = cleanup.enter_context(socket.socket())
     reservation.bind(("127.0.0.1", port))
     # Set after the bind, which must fail on the reservation of another page.
     reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    return int(reservation.getsockname()[1])
 
 
 def parse(text: str) -> tuple[list[Commands], dict[str, str]]:
