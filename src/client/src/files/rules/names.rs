@@ -199,9 +199,10 @@ impl Taken {
 
     /// Finds the first entry with each prefix.
     async fn find(api: &Api, prefixes: BTreeSet<String>) -> Result<Self, ApiError> {
+        // The answers keep their order, so that an error does not depend on which arrives first.
         let found: Vec<_> = stream::iter(prefixes)
             .map(|prefix: String| api.entries(&prefix).first())
-            .buffer_unordered(REQUESTS)
+            .buffered(REQUESTS)
             .try_collect()
             .await?;
         let ids = found.into_iter().flatten().map(|file| file.file_id).collect();
