@@ -89,8 +89,12 @@ async fn file_takes_half_the_space_heals_and_returns_to_copies() {
     assert!(why.contains("stays whole: only chunks of"), "{why}");
 
     // Only the first zone has a spare node. A loss in another one would bring whole copies back.
-    let has_shard = |at: &usize| network.stores[*at].chunks().keys().any(|name| is_shard(name));
-    let holder = [0, 3, 6].into_iter().find(has_shard).unwrap();
+    // Losing data shards makes the read decode.
+    let count_data_shards = |at: &usize| {
+        let is_data = |name: &String| (0..4).any(|index| name.ends_with(&format!(".4-{index}")));
+        network.stores[*at].chunks().into_keys().filter(is_data).count()
+    };
+    let holder = [0, 3, 6].into_iter().max_by_key(count_data_shards).unwrap();
     network.stores.remove(holder).kill().await;
     assert!(network.get("large").await == content);
     network.until_layout((3, 24)).await;
