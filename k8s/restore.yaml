@@ -34,7 +34,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: restore
-          image: zephyrfs/coordinator:0.19.0
+          image: zephyrfs/coordinator:0.20.0
           args: [backup, restore, latest]
           envFrom:
             - secretRef:

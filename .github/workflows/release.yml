@@ -1,4 +1,4 @@
-# Builds the packages for a tag such as v0.19.0, and attaches them to a draft of its release.
+# Builds the packages for a tag such as v0.20.0, and attaches them to a draft of its release.
 # It is checked with actionlint, but has not run yet.
 name: Release
 
