@@ -1,7 +1,7 @@
-//! Everything that programs can depend on stays: `released.txt` lists it, and an entry that disappears fails the test.
+//! The names that the manual of the current release shows still exist. `released.txt` lists them: its commands,
+//! settings, metrics, routes and RPCs, the fields of the node protocol, and the other fields that its pages name.
 //!
-//! Run the test with `UPDATE_RELEASED=1` after adding to the interface. That only ever adds lines; to remove one, edit the
-//! file by hand, which is right only if the entry was never on a released main.
+//! New names need no entry until they are released. Remove an entry only together with an upgrade step in the manual.
 
 mod command_line;
 mod metrics;
@@ -9,7 +9,6 @@ mod protocol;
 mod rest;
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use serde_json::json;
 use zephyrfs_tests::{PostgresServer, TestNode, TestStore};
@@ -19,7 +18,7 @@ type Entries = BTreeSet<String>;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test postgres"]
-async fn released_names_still_exist() {
+async fn documented_names_still_exist() {
     let node = TestNode::start_with(&[("BACKUP_INTERVAL", "1h")], &[]).await;
     node.register_nodes(3).await;
     let chunk = json!({"chunk_id": "c", "hash": "h", "size": 1_000});
@@ -51,27 +50,11 @@ async fn released_names_still_exist() {
         current.extend(log_keys(&node, message));
     }
 
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("end_to_end/interface/released.txt");
-    let mut released: Entries = std::fs::read_to_string(&path)
-        .unwrap()
-        .lines()
-        .map(str::to_owned)
-        .collect();
-    if std::env::var_os("UPDATE_RELEASED").is_some() {
-        released.extend(current.iter().cloned());
-        let lines: String = released.iter().map(|entry| format!("{entry}\n")).collect();
-        std::fs::write(&path, lines).unwrap();
-    }
-    let missing: Vec<&String> = released.difference(&current).collect();
+    let released = include_str!("released.txt").lines();
+    let missing: Vec<&str> = released.filter(|entry| !current.contains(*entry)).collect();
     assert!(
         missing.is_empty(),
-        "programs depend on these, restore them: {missing:#?}"
-    );
-    let unlisted: Vec<&String> = current.difference(&released).collect();
-    assert!(
-        unlisted.is_empty(),
-        "new in the interface; run this test with UPDATE_RELEASED=1 and commit {}: {unlisted:#?}",
-        path.display()
+        "the released manual shows these names, so restore them: {missing:#?}"
     );
 }
 

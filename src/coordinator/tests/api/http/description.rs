@@ -14,7 +14,7 @@ async fn description(replica: &Replica) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn openapi_document_lists_all_routes() {
+async fn openapi_document_lists_the_released_routes() {
     let replica = Replica::start().await;
     let description = description(&replica).await;
     let mut found = BTreeSet::new();
@@ -24,8 +24,9 @@ async fn openapi_document_lists_all_routes() {
         }
     }
     let released = include_str!("../../../../../tests/end_to_end/interface/released.txt");
-    let expected = released.lines().filter_map(|line| line.strip_prefix("route "));
-    assert_eq!(found, expected.map(str::to_owned).collect());
+    for route in released.lines().filter_map(|line| line.strip_prefix("route ")) {
+        assert!(found.contains(route), "{route} is not described");
+    }
     // The address of the server is relative to the description.
     let mut same = replica.get("/api/v1/openapi.json").await.body;
     let servers = [&same, &description].map(|from| from["servers"][0]["url"].clone());
