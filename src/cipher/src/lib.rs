@@ -10,6 +10,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use aes_gcm_siv::{AeadInOut as _, Aes256GcmSiv, KeyInit as _};
+use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use ring::hmac;
 use ring::rand::SystemRandom;
 
@@ -67,17 +68,6 @@ pub enum CipherError {
     Forged,
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    (0..text.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok())
-        .collect()
-}
-
 impl EncryptionKey {
     /// Returns the text of a new key.
     ///
@@ -90,7 +80,7 @@ impl EncryptionKey {
         Ok(format!(
             "{KEY_PREFIX}{}_{}",
             Self::derive(&secret).id(),
-            hex(&secret)
+            HEX.encode(&secret)
         ))
     }
 
@@ -108,7 +98,7 @@ impl EncryptionKey {
         boundaries.copy_from_slice(expand("boundaries").as_ref());
         Self(Arc::new(Derived {
             boundaries,
-            id: hex(&expand("id").as_ref()[..8]),
+            id: HEX.encode(&expand("id").as_ref()[..8]),
             cipher,
             mac: hmac::Key::new(hmac::HMAC_SHA256, expand("mac").as_ref()),
         }))
@@ -172,7 +162,7 @@ impl EncryptionKey {
         format!(
             "{SEAL_PREFIX}{}-{}",
             self.id(),
-            hex(hmac::sign(&self.0.mac, &listed(chunks)).as_ref())
+            HEX.encode(hmac::sign(&self.0.mac, &listed(chunks)).as_ref())
         )
     }
 
@@ -185,7 +175,8 @@ impl EncryptionKey {
         seal: &str,
         chunks: impl IntoIterator<Item = ([u8; 32], u64)>,
     ) -> Result<(), CipherError> {
-        let mac = seal.rsplit('-').next().and_then(from_hex).unwrap_or_default();
+        let digits = seal.rsplit('-').next().unwrap_or_default();
+        let mac = HEX.decode(digits.as_bytes()).unwrap_or_default();
         hmac::verify(&self.0.mac, &listed(chunks), &mac).map_err(|_| CipherError::Forged)
     }
 }
@@ -203,7 +194,9 @@ impl FromStr for EncryptionKey {
     fn from_str(text: &str) -> Result<Self, CipherError> {
         let parse = |(id, secret): (&str, &str)| {
             Some(Self::derive(
-                &from_hex(secret).filter(|secret| secret.len() == 32)?,
+                &HEX.decode(secret.as_bytes())
+                    .ok()
+                    .filter(|secret| secret.len() == 32)?,
             ))
             .filter(|key| key.id() == id)
         };

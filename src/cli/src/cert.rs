@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use zephyrfs_proto::rest::{RevokeCertificateRequest, Success};
+use zephyrfs_runtime::text;
 use zephyrfs_tls::{
     Authority, Grant, Issued, REPLICA, Request, Role, TlsError, read_certificates, write_whole,
 };
@@ -370,7 +371,7 @@ impl Issuer {
     pub(crate) fn in_directory(dir: &Path) -> Result<Self, CliError> {
         let read = |name: String| {
             let path = dir.join(name);
-            fs::read_to_string(&path).map_err(|error| {
+            text::read_file(&path).map_err(|error| {
                 CliError::Rejected(format!(
                     "cannot read {}: {error}; create the CA with `coordinator cert ca`, or point --dir to it",
                     path.display()

@@ -4,6 +4,8 @@ use std::fs::{self, File};
 use std::io;
 use std::sync::LazyLock;
 
+use procfs_core::{FromRead as _, Meminfo};
+
 use crate::files::SyncAll;
 
 /// Earlier kernels do not report all write errors.
@@ -13,7 +15,7 @@ const FIRST_KERNEL: (u32, u32) = (5, 17);
 const FILE_SYSTEMS: [i128; 2] = [0xEF53, 0x5846_5342];
 
 /// With more unwritten data on the machine, `syncfs` could wait long for the writes of other programs.
-const MAX_UNWRITTEN_KIB: u64 = 32 << 10;
+const MAX_UNWRITTEN_BYTES: u64 = 32 << 20;
 
 #[derive(Debug)]
 struct Syncfs(File);
@@ -24,7 +26,7 @@ pub(crate) fn handle(file: &File) -> Option<Box<dyn SyncAll>> {
     });
     let is_suitable = *REPORTS_ERRORS
         && FILE_SYSTEMS.contains(&rustix::fs::fstatfs(file).ok()?.f_type.into())
-        && unwritten_kib(&fs::read_to_string("/proc/meminfo").ok()?)? <= MAX_UNWRITTEN_KIB;
+        && unwritten_bytes()? <= MAX_UNWRITTEN_BYTES;
     let file = is_suitable.then(|| file.try_clone())?.ok()?;
     Some(Box::new(Syncfs(file)))
 }
@@ -43,17 +45,14 @@ fn reports_errors(release: &str) -> bool {
     numbers.next().flatten().zip(numbers.next().flatten()) >= Some(FIRST_KERNEL)
 }
 
-fn unwritten_kib(meminfo: &str) -> Option<u64> {
-    let kib = |name| {
-        let value = meminfo.lines().find_map(|line| line.strip_prefix(name))?;
-        value.split_whitespace().next()?.parse::<u64>().ok()
-    };
-    kib("Dirty:")?.checked_add(kib("Writeback:")?)
+fn unwritten_bytes() -> Option<u64> {
+    let memory = Meminfo::from_file("/proc/meminfo").ok()?;
+    memory.dirty.checked_add(memory.writeback)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{handle, reports_errors, unwritten_kib};
+    use super::{handle, reports_errors, unwritten_bytes};
 
     #[test]
     fn old_and_unknown_kernels_are_not_trusted() {
@@ -71,9 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn unwritten_data_includes_running_writes() {
-        let meminfo = "Dirty:  12 kB\nWritebackTmp: 7 kB\nWriteback:   30 kB\n";
-        assert_eq!(unwritten_kib(meminfo), Some(42));
-        assert_eq!(unwritten_kib("Dirty: 12 kB"), None);
+    fn unwritten_data_of_this_machine_is_known() {
+        assert!(unwritten_bytes().is_some());
     }
 }

@@ -1,16 +1,14 @@
 //! Text from files and requests, as people and programs save it.
 
 use std::borrow::Cow;
+use std::path::Path;
+use std::{fs, io};
 
-/// Bytes that are no text.
+/// Bytes that are not valid in their encoding.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub enum NoText {
-    /// Invalid UTF-8.
-    #[error("{0}")]
-    Utf8(#[from] std::str::Utf8Error),
-    /// Invalid UTF-16 after a byte-order mark.
-    #[error("invalid utf-16")]
-    Utf16,
+#[error("invalid {encoding}")]
+pub struct NoText {
+    encoding: &'static str,
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte-order mark. Removes the mark.
@@ -18,22 +16,22 @@ pub enum NoText {
 /// # Errors
 /// [`NoText`].
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NoText> {
-    match bytes {
-        [0xef, 0xbb, 0xbf, text @ ..] => Ok(std::str::from_utf8(text)?.into()),
-        [0xff, 0xfe, units @ ..] => decode_utf16(units, u16::from_le_bytes),
-        [0xfe, 0xff, units @ ..] => decode_utf16(units, u16::from_be_bytes),
-        text => Ok(std::str::from_utf8(text)?.into()),
+    let (text, encoding, has_errors) = encoding_rs::UTF_8.decode(bytes);
+    if has_errors {
+        return Err(NoText {
+            encoding: encoding.name(),
+        });
     }
+    Ok(text)
 }
 
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Cow<'_, str>, NoText> {
-    let (units, rest) = bytes.as_chunks();
-    if !rest.is_empty() {
-        return Err(NoText::Utf16);
-    }
-    let units = units.iter().map(|bytes| unit(*bytes));
-    let text: Result<String, _> = char::decode_utf16(units).collect();
-    text.map(Cow::from).map_err(|_| NoText::Utf16)
+/// Reads a file like [`decode`].
+///
+/// # Errors
+/// Those of the file system, or [`NoText`].
+pub fn read_file(path: &Path) -> io::Result<String> {
+    let bytes = fs::read(path)?;
+    decode(&bytes).map(String::from).map_err(io::Error::other)
 }
 
 /// Returns true if a path that is appended to the address of a storage node stays below it, and is the end of the URL's path.
@@ -44,7 +42,7 @@ pub fn ends_in_folder(address: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{NoText, decode};
+    use super::decode;
 
     #[test]
     fn all_common_encodings_are_read() {
@@ -63,8 +61,8 @@ mod tests {
             assert_eq!(decode(bytes).as_deref(), Ok(text), "{bytes:?}");
         }
         for bytes in [&b"\xff\xfea"[..], b"\xff\xfe\x00\xd8"] {
-            assert_eq!(decode(bytes), Err(NoText::Utf16), "{bytes:?}");
+            assert_eq!(decode(bytes).unwrap_err().to_string(), "invalid UTF-16LE");
         }
-        assert!(matches!(decode(b"\xff"), Err(NoText::Utf8(_))));
+        assert_eq!(decode(b"\xff").unwrap_err().to_string(), "invalid UTF-8");
     }
 }

@@ -11,6 +11,8 @@ use std::sync::{Arc, LazyLock};
 use std::task::Poll;
 use std::thread;
 
+use procfs_core::FromRead as _;
+use procfs_core::process::Status;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use signal_hook::{flag, low_level};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -69,12 +71,10 @@ impl StopSignal {
 
     /// Returns true if the parent has disabled this signal, as `nohup` does, or if the system does not tell.
     fn may_be_ignored(self) -> bool {
-        let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
+        let Ok(status) = Status::from_file("/proc/self/status") else {
             return true;
         };
-        let field = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-        let ignored = field.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
-        ignored.is_none_or(|mask| mask & (1 << (self.number() - 1)) != 0)
+        status.sigign & (1 << (self.number() - 1)) != 0
     }
 
     /// Installs the handler that records the signal, and ends the process unless the signals are taken over.

@@ -13,7 +13,8 @@ use crate::error::TlsError;
 /// Larger files are not read. A bundle of all public authorities has a quarter of a megabyte.
 const MAX_BYTES: u64 = 4 << 20;
 
-const BEGIN: &[u8] = b"-----BEGIN ";
+/// The first bytes of a file in DER format, `30 82`, after [`read`].
+const DER_START: &str = "0\u{fffd}";
 
 /// Files in PEM format.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,6 +66,7 @@ impl TlsFiles {
     }
 }
 
+/// Reads a text file, and returns it in UTF-8 without a byte-order mark.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     let read = || {
         let mut content = Vec::new();
@@ -72,24 +74,15 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
         if content.len() as u64 > MAX_BYTES {
             return Err(io::Error::other("the file is too large for certificates"));
         }
-        Ok(separate_objects(&content))
+        // Comments between the objects may have any encoding.
+        let (text, ..) = encoding_rs::UTF_8.decode(&content);
+        // In joined files, an object may not start at the start of a line. It would be skipped.
+        Ok(text.replace("-----BEGIN ", "\n-----BEGIN ").into_bytes())
     };
     read().map_err(|source| TlsError::Read {
         path: path.to_owned(),
         source,
     })
-}
-
-/// Starts a line at each object. One that follows a file without a final line end, or a byte order mark, would be skipped.
-fn separate_objects(content: &[u8]) -> Vec<u8> {
-    let mut separated = Vec::with_capacity(content.len());
-    for (at, byte) in content.iter().enumerate() {
-        if content[at..].starts_with(BEGIN) {
-            separated.push(b'\n');
-        }
-        separated.push(*byte);
-    }
-    separated
 }
 
 /// Decodes all certificates of a file. Other objects in it are skipped.
@@ -115,10 +108,8 @@ fn missing(path: &Path, content: &[u8], expected: &'static str) -> TlsError {
     let contains = |text: &[u8]| content.windows(text.len()).any(|part| part == text);
     let hint = if contains(b"ENCRYPTED") {
         "; keys with a password are not supported"
-    } else if content.starts_with(&[0x30, 0x82]) {
+    } else if content.starts_with(DER_START.as_bytes()) {
         "; it is in binary DER format, which openssl converts with -inform der"
-    } else if content.starts_with(b"\xFF\xFE") || content.starts_with(b"\xFE\xFF") {
-        "; it is encoded in UTF-16, save it as UTF-8"
     } else {
         ""
     };

@@ -253,7 +253,7 @@ pub fn is_host(text: &str) -> bool {
 }
 
 fn der(pem: &str) -> Result<CertificateDer<'static>, TlsError> {
-    let certificate = CertificateDer::from_pem_slice(pem.trim_start_matches('\u{feff}').as_bytes());
+    let certificate = CertificateDer::from_pem_slice(pem.as_bytes());
     certificate.map_err(|error| TlsError::Authority(format!("its certificate is not in PEM format: {error}")))
 }
 

@@ -319,12 +319,37 @@ fn errors_name_the_file_and_what_to_do_but_no_key() {
 
 #[test]
 fn files_of_other_editors_are_read() {
-    let files = Files::new("replica");
-    for name in ["a.crt", "a.key", "ca.crt"] {
-        let content = fs::read_to_string(files.dir.path().join(name)).unwrap();
-        files.write(name, &format!("\u{feff}{}", content.replace('\n', "\r\n")));
+    for encode in [|text: &str| text.as_bytes().to_vec(), utf16] {
+        let files = Files::new("replica");
+        for name in ["a.crt", "a.key", "ca.crt"] {
+            let path = files.dir.path().join(name);
+            let content = fs::read_to_string(&path).unwrap().replace('\n', "\r\n");
+            fs::write(path, encode(&format!("\u{feff}{content}"))).unwrap();
+        }
+        files.load();
     }
-    files.load();
+}
+
+fn utf16(text: &str) -> Vec<u8> {
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[test]
+fn token_that_powershell_has_saved_is_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("token");
+    fs::write(&path, utf16("\u{feff}zfs_1_2\r\n")).unwrap();
+    assert_eq!(crate::Token::in_file(&path).unwrap().header(), "Bearer zfs_1_2");
+}
+
+#[test]
+fn certificate_in_der_format_is_named_as_such() {
+    let files = Files::new("replica");
+    let path = files.names().certificate;
+    let certificates = crate::read_certificates(&path).unwrap();
+    fs::write(&path, &certificates[0]).unwrap();
+    let error = Certificates::load(files.names()).unwrap_err().to_string();
+    assert!(error.contains("binary DER format"), "{error}");
 }
 
 #[test]

@@ -116,6 +116,7 @@ impl FromStr for Token {
 
     /// Spaces and line ends around the token are ignored: they are usual in files.
     fn from_str(text: &str) -> Result<Self, InvalidToken> {
+        // `$(cat FILE)` keeps a byte-order mark.
         let text = text.trim_start_matches('\u{feff}').trim();
         // `token create` prints JSON when its output goes to a file.
         let created: serde_json::Value = serde_json::from_str(text).unwrap_or_default();

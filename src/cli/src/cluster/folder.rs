@@ -1,7 +1,6 @@
 //! The folder of `coordinator cluster init`. Its subfolder `ca` has everything from which the others can be written again.
 
 use std::fs::{self, DirBuilder};
-use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -38,12 +37,7 @@ pub(super) fn local(error: impl std::fmt::Display) -> CliError {
 }
 
 pub(super) fn read_text(path: &Path) -> Result<String, CliError> {
-    let read = || {
-        text::decode(&fs::read(path)?)
-            .map(String::from)
-            .map_err(io::Error::other)
-    };
-    read().map_err(|error| local(format_args!("cannot read {}: {error}", path.display())))
+    text::read_file(path).map_err(|error| local(format_args!("cannot read {}: {error}", path.display())))
 }
 
 impl ClusterFolder {

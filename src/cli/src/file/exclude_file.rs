@@ -57,9 +57,7 @@ fn parse(bytes: &[u8]) -> Result<Vec<String>, String> {
 fn parse_line(line: &str) -> Result<Option<String>, String> {
     // This comes before comments, because a wrong encoding can hide the end of a line.
     if line.contains(|letter: char| letter.is_control() && letter != '\t') {
-        return Err(format!(
-            "it has control characters, as if it were UTF-16 without a byte-order mark; {SAVE_AS_UTF8}"
-        ));
+        return Err(format!("it has control characters; {SAVE_AS_UTF8}"));
     }
     // Files that were joined have further marks.
     let line = line.trim_matches(|letter: char| letter.is_whitespace() || letter == BYTE_ORDER_MARK);
@@ -171,7 +169,7 @@ mod tests {
             (r"\\server\share", "below the stored folder"),
             ("*.tmp  # editors", "its own line"),
             (r"photos\[old]", "ambiguous"),
-            ("a\0b\0", "UTF-16"),
+            ("a\0b\0", "control characters; save the file as UTF-8"),
             ("[", "is invalid"),
         ] {
             let problem = parse(format!("ok\r\n{line}\r\n").as_bytes()).unwrap_err();

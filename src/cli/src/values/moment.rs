@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use chrono::{
-    DateTime, FixedOffset, Local, MappedLocalTime, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, TimeZone,
-};
+use jiff::civil::{Date, DateTime, Time};
+use jiff::tz::{AmbiguousOffset, TimeZone};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime};
 use zephyrfs_client::Moment;
 use zephyrfs_runtime::duration;
 
@@ -12,19 +12,16 @@ const FORMS: &str = "write an age such as 10m, a local time such as 14:30, 'yest
                      or 2030-01-31T13:30:00Z";
 
 /// A time of day that is this close ahead is more likely a slip than a time of yesterday.
-const NEAR_FUTURE: TimeDelta = TimeDelta::hours(1);
-
-/// Clocks have never skipped more than a day.
-const MAX_SKIPPED_MINUTES: i64 = 24 * 60;
+const NEAR_FUTURE: SignedDuration = SignedDuration::from_hours(1);
 
 /// Parses an age, a time in RFC 3339, or a local day and time.
 ///
 /// A day is a date, `today` or `yesterday`. Without a time, it means its start. A time without a day means its last occurrence.
 pub fn moment(text: &str) -> Result<Moment, String> {
-    moment_before(text, &Local::now())
+    moment_before(text, &ZonedDateTime::now())
 }
 
-fn moment_before<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<Moment, String> {
+fn moment_before(text: &str, now: &ZonedDateTime) -> Result<Moment, String> {
     let text = text.trim();
     if text.eq_ignore_ascii_case("now") {
         return Ok(Moment::Ago(Duration::ZERO));
@@ -32,27 +29,27 @@ fn moment_before<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<Mom
     if let Some(age) = duration::parse(text.trim_end_matches("ago")) {
         return Ok(Moment::Ago(age));
     }
-    let text = text.replacen('T', " ", usize::from(text.find('T') == Some(10)));
-    let with_offset = text
-        .parse::<DateTime<FixedOffset>>()
-        .or_else(|_| DateTime::parse_from_str(&text, "%F %R%#z"));
-    let time = match with_offset {
+    // `date` and `git log` print a space before the offset.
+    let compact = text.replace(" +", "+").replace(" -", "-").replace(" UTC", "Z");
+    let time = match compact.parse::<Timestamp>() {
         Ok(time) => time,
-        Err(_) => local_time(&text.to_lowercase(), now)?,
+        Err(_) => local_time(text, now)?,
     };
-    Ok(Moment::Time(time.into()))
+    Ok(Moment::Time(time.try_into().map_err(|_| FORMS)?))
 }
 
-fn local_time<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<DateTime<FixedOffset>, String> {
-    let today = now.date_naive();
-    let yesterday = today.pred_opt().ok_or(FORMS)?;
+fn local_time(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
+    let text = text.replacen('T', " ", usize::from(text.find('T') == Some(10)));
+    let text = text.to_lowercase();
+    let today = now.date();
+    let yesterday = today.yesterday().map_err(|_| FORMS)?;
     let mut day = None;
     let mut clock_words = Vec::new();
     for word in text.split([' ', ',']).filter(|word| !matches!(*word, "" | "at")) {
         let named_day = match word {
             "today" => Some(today),
             "yesterday" => Some(yesterday),
-            _ => NaiveDate::parse_from_str(word, "%F").ok(),
+            _ => Date::strptime("%F", word).ok(),
         };
         if day.is_none() && named_day.is_some() {
             day = named_day;
@@ -60,100 +57,82 @@ fn local_time<Zone: TimeZone>(text: &str, now: &DateTime<Zone>) -> Result<DateTi
             clock_words.push(word);
         }
     }
+    let zone = now.time_zone();
+    let find = |day: Date, clock| occurrences(day.to_datetime(clock), zone).ok_or(FORMS);
     if clock_words.is_empty() {
-        let midnight = day.ok_or(FORMS)?.and_time(NaiveTime::MIN);
-        return Ok(occurrences(midnight, now)?.first);
+        return Ok(find(day.ok_or(FORMS)?, Time::midnight())?.first);
     }
 
     let clock = time_of_day(&clock_words.join(" ")).ok_or(FORMS)?;
-    let mut found = occurrences(day.unwrap_or(today).and_time(clock), now)?;
-    if day.is_none() && found.first > *now {
-        if found.first - now.fixed_offset() <= NEAR_FUTURE {
-            let current = now.time().format("%R");
+    let mut found = find(day.unwrap_or(today), clock)?;
+    if day.is_none() && found.first > now.timestamp() {
+        if found.first.duration_since(now.timestamp()) <= NEAR_FUTURE {
+            let current = now.strftime("%R");
             return Err(format!(
                 "it is only {current} in the local time zone; for the day before, write 'yesterday {text}'"
             ));
         }
-        found = occurrences(yesterday.and_time(clock), now)?;
+        found = find(yesterday, clock)?;
     }
+    let with_offset = |time: Timestamp| time.display_with_offset(zone.to_offset(time));
     match found.repeated {
-        Some(repeated) if repeated <= *now => Err(format!(
+        Some(repeated) if repeated <= now.timestamp() => Err(format!(
             "this local time occurred twice, because the clocks were changed; write {} or {}",
-            found.first.to_rfc3339(),
-            repeated.to_rfc3339()
+            with_offset(found.first),
+            with_offset(repeated)
         )),
         _ => Ok(found.first),
     }
 }
 
 /// Parses `14:30`, `14:30:15.5`, `2:30 pm`, `2pm`, `noon` and `midnight`.
-fn time_of_day(text: &str) -> Option<NaiveTime> {
+fn time_of_day(text: &str) -> Option<Time> {
     let text = match text {
         "noon" => "12:00",
         "midnight" => "00:00",
         _ => text,
     };
-    let with_minutes = text
-        .replace("am", ":00am")
-        .replace("pm", ":00pm")
-        .replace(" :", ":");
-    ["%R", "%T%.f", "%I:%M %p", "%I:%M:%S %p"]
+    // A space in a format is optional.
+    ["%R", "%T%.f", "%I %p", "%I:%M %p", "%I:%M:%S %p"]
         .iter()
-        .find_map(|format| NaiveTime::parse_from_str(text, format).ok())
-        .or_else(|| NaiveTime::parse_from_str(&with_minutes, "%I:%M%p").ok())
+        .find_map(|format| Time::strptime(format, text).ok())
 }
 
 /// The instants at which the clocks show one local time.
 struct Occurrences {
-    first: DateTime<FixedOffset>,
+    first: Timestamp,
     /// The second one, after the clocks were set back.
-    repeated: Option<DateTime<FixedOffset>>,
+    repeated: Option<Timestamp>,
 }
 
-/// Finds a local time in the zone of `now`. A time that the clocks skipped means the instant at which they did.
-fn occurrences<Zone: TimeZone>(local: NaiveDateTime, now: &DateTime<Zone>) -> Result<Occurrences, String> {
-    let zone = now.timezone();
-    let candidates =
-        (0..=MAX_SKIPPED_MINUTES).filter_map(|minutes| local.checked_add_signed(TimeDelta::minutes(minutes)));
-    for candidate in candidates {
-        match zone
-            .from_local_datetime(&candidate)
-            .map(|time| time.fixed_offset())
-        {
-            MappedLocalTime::None => {}
-            MappedLocalTime::Single(first) => {
-                return Ok(Occurrences {
-                    first,
-                    repeated: None,
-                });
-            }
-            MappedLocalTime::Ambiguous(one, other) => {
-                return Ok(Occurrences {
-                    first: one.min(other),
-                    repeated: Some(one.max(other)),
-                });
-            }
-        }
-    }
-    Err("this local time does not exist; add its offset, such as +01:00".to_owned())
+/// Finds a local time in a zone. A time that the clocks skipped means the instant at which they did.
+fn occurrences(local: DateTime, zone: &TimeZone) -> Option<Occurrences> {
+    let candidates = zone.to_ambiguous_timestamp(local);
+    let earlier = candidates.earlier().ok()?;
+    let (first, repeated) = match candidates.offset() {
+        AmbiguousOffset::Unambiguous { .. } => (earlier, None),
+        AmbiguousOffset::Gap { .. } => (zone.following(earlier).next()?.timestamp(), None),
+        AmbiguousOffset::Fold { .. } => (earlier, candidates.later().ok()),
+    };
+    Some(Occurrences { first, repeated })
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
-    use chrono::DateTime;
-    use chrono_tz::America::Sao_Paulo;
-    use chrono_tz::Europe::Berlin;
-    use chrono_tz::Tz;
+    use jiff::Timestamp;
+    use jiff::tz::TimeZone;
 
     use super::{Moment, moment, moment_before};
 
-    fn parse(text: &str, now: &str, zone: Tz) -> Result<Moment, String> {
-        moment_before(
-            text,
-            &DateTime::parse_from_rfc3339(now).unwrap().with_timezone(&zone),
-        )
+    const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
+    /// As in 2018, when the clocks were changed at midnight.
+    const SAO_PAULO: &str = "<-03>3<-02>,M11.1.0/0,M2.3.0/0";
+
+    fn parse(text: &str, now: &str, zone: &str) -> Result<Moment, String> {
+        let now: Timestamp = now.parse().unwrap();
+        moment_before(text, &now.to_zoned_datetime(TimeZone::posix(zone).unwrap()))
     }
 
     #[test]
@@ -164,6 +143,8 @@ mod tests {
             "1970-01-02T00:00:00Z",
             "1970-01-02 01:00:00+01:00",
             "1970-01-02T00:00Z",
+            "1970-01-02 01:00:00 +0100",
+            "1970-01-02 00:00:00 UTC",
         ] {
             let expected = Moment::Time(UNIX_EPOCH + Duration::from_hours(24));
             assert_eq!(moment(text), Ok(expected), "{text}");
@@ -204,9 +185,9 @@ mod tests {
             ("yesterday, 9 am", "2025-12-31T09:00:00+01:00"),
             ("2025-07-01 noon", "2025-07-01T12:00:00+02:00"),
         ] {
-            assert_eq!(parse(text, now, Berlin), moment(expected), "{text}");
+            assert_eq!(parse(text, now, BERLIN), moment(expected), "{text}");
         }
-        let problem = parse("00:15", now, Berlin).unwrap_err();
+        let problem = parse("00:15", now, BERLIN).unwrap_err();
         assert!(problem.contains("it is only 00:10"), "{problem}");
     }
 
@@ -226,11 +207,11 @@ mod tests {
             ("02:30", "2026-03-29T12:00:00+02:00", "2026-03-29T03:00:00+02:00"),
             ("02:30", "2026-10-25T02:10:00+01:00", "2026-10-25T02:30:00+02:00"),
         ] {
-            assert_eq!(parse(text, now, Berlin), moment(expected), "{text} at {now}");
+            assert_eq!(parse(text, now, BERLIN), moment(expected), "{text} at {now}");
         }
-        let day_without_midnight = parse("today", "2018-11-04T12:00:00-02:00", Sao_Paulo);
+        let day_without_midnight = parse("today", "2018-11-04T12:00:00-02:00", SAO_PAULO);
         assert_eq!(day_without_midnight, moment("2018-11-04T01:00:00-02:00"));
-        let problem = parse("02:30", "2026-10-25T12:00:00+01:00", Berlin).unwrap_err();
+        let problem = parse("02:30", "2026-10-25T12:00:00+01:00", BERLIN).unwrap_err();
         assert!(
             problem.ends_with("2026-10-25T02:30:00+02:00 or 2026-10-25T02:30:00+01:00"),
             "{problem}"

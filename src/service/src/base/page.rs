@@ -3,6 +3,8 @@
 //! A page token is opaque to clients. It contains the last id of the previous page in hex, which is safe in URLs and
 //! headers.
 
+use data_encoding::HEXLOWER_PERMISSIVE as HEX;
+
 use super::error::{InvalidField, ServiceError};
 use super::limits::Limits;
 use super::validate;
@@ -18,7 +20,7 @@ pub struct ListPage<T> {
 
 /// Returns the token of the page that starts after an id.
 pub(crate) fn encode_token(id: &str) -> String {
-    id.bytes().map(|byte| format!("{byte:02x}")).collect()
+    HEX.encode(id.as_bytes())
 }
 
 /// Returns the id after which a page starts; `None` for the first page.
@@ -28,7 +30,7 @@ pub(crate) fn decode_token<T: From<String>>(limits: &Limits, token: &str) -> Res
     }
     let id = Some(token)
         .filter(|token| token.len() <= limits.max_id_length.saturating_mul(2))
-        .and_then(decode_hex)
+        .and_then(|token| HEX.decode(token.as_bytes()).ok())
         .and_then(|bytes| String::from_utf8(bytes).ok())
         .and_then(|text| validate::id(limits, "page_token", text).ok());
     match id {
@@ -68,16 +70,6 @@ fn invalid_token() -> ServiceError {
         "page_token",
         "must be the unchanged next_page_token of the previous page",
     ))
-}
-
-fn decode_hex(text: &str) -> Option<Vec<u8>> {
-    let digits: Vec<u8> = text
-        .chars()
-        .map(|digit| digit.to_digit(16).and_then(|value| u8::try_from(value).ok()))
-        .collect::<Option<_>>()?;
-    let (pairs, rest) = digits.as_chunks::<2>();
-    rest.is_empty()
-        .then(|| pairs.iter().map(|[high, low]| high << 4 | low).collect())
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use zephyrfs_runtime::text;
 
 use super::error::DiskError;
 use super::file_system::{FileSystem, LocalFileSystem, optional};
@@ -74,16 +75,12 @@ impl Identity {
         let mut content = vec![0; file.size().map_err(DiskError::at(&path))?.min(MAX_SIZE) as usize];
         file.read_exact_at(&mut content, 0)
             .map_err(DiskError::at(&path))?;
-        let text = String::from_utf8(content).map_err(|error| DiskError::Identity {
+        let invalid = |reason: String| DiskError::Identity {
             path: path.clone(),
-            reason: error.to_string(),
-        })?;
-        let identity: Self = serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| {
-            DiskError::Identity {
-                path: path.clone(),
-                reason: error.to_string(),
-            }
-        })?;
+            reason,
+        };
+        let text = text::decode(&content).map_err(|error| invalid(error.to_string()))?;
+        let identity: Self = serde_json::from_str(&text).map_err(|error| invalid(error.to_string()))?;
         if ![FORMAT, FORMAT_WITH_SHARDS].contains(&identity.format) {
             return Err(DiskError::Format {
                 path,

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
+use zephyrfs_runtime::text;
 use zephyrfs_tls::succession::Trust;
 use zephyrfs_tls::{ClientFiles, from_pem, to_pem, write_whole};
 
@@ -40,11 +41,11 @@ impl State {
             let path = root.join(FOLDER).join(FILE);
             // The error of the parser could quote a secret.
             let parse = |text: String| {
-                serde_json::from_str::<Self>(text.trim_start_matches('\u{feff}')).map_err(|_| {
+                serde_json::from_str::<Self>(&text).map_err(|_| {
                     io::Error::other("it is damaged; delete it, and ask for an invitation with --node")
                 })
             };
-            match fs::read_to_string(&path).and_then(parse) {
+            match text::read_file(&path).and_then(parse) {
                 Ok(state) => found.push((state, root.as_path())),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(source) => failure = Some(JoinError::File { path, source }),

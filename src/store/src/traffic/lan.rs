@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use procfs_core::FromRead as _;
+use procfs_core::net::{RouteEntries, RouteEntry};
 use zephyrfs_runtime::interfaces::Interfaces;
 
 /// The private IPv4 subnets that have a default router. Other private subnets may be tunnels over the line.
@@ -15,12 +17,18 @@ pub(crate) struct Lan {
 impl Lan {
     /// Asks the system. Only Linux has the table of routes, so other systems have no LAN.
     pub(crate) fn current() -> Self {
-        let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
+        let routes = RouteEntries::from_file("/proc/net/route").map_or(Vec::new(), |table| table.0);
         Self::of(&routes, Interfaces::current().ipv4)
     }
 
-    pub(super) fn of(routes: &str, mut subnets: Vec<(Ipv4Addr, Ipv4Addr)>) -> Self {
-        let routers: Vec<_> = routes.lines().filter_map(default_router).collect();
+    pub(super) fn of(routes: &[RouteEntry], mut subnets: Vec<(Ipv4Addr, Ipv4Addr)>) -> Self {
+        let is_default =
+            |route: &&RouteEntry| route.destination.is_unspecified() && route.mask.is_unspecified();
+        let routers: Vec<_> = routes
+            .iter()
+            .filter(is_default)
+            .map(|route| route.gateway)
+            .collect();
         subnets.retain(|(own, mask)| {
             own.is_private() && routers.iter().any(|router| router & mask == own & mask)
         });
@@ -35,13 +43,4 @@ impl Lan {
         let may_forward = self.routers.contains(&ip) || self.subnets.iter().any(|(own, _)| *own == ip);
         !may_forward && self.subnets.iter().any(|(own, mask)| own & mask == ip & mask)
     }
-}
-
-/// Reads a line of `/proc/net/route`.
-fn default_router(line: &str) -> Option<Ipv4Addr> {
-    let fields: Vec<_> = line.split_whitespace().collect();
-    let [_, "00000000", router, _, _, _, _, "00000000", ..] = fields[..] else {
-        return None;
-    };
-    Some(u32::from_str_radix(router, 16).ok()?.to_ne_bytes().into())
 }

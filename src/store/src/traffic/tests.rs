@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
+use procfs_core::FromRead as _;
+use procfs_core::net::RouteEntries;
 use tokio::time::Instant;
 
 use super::{Allowance, CalendarMonth, Direction, Flow, Lan, Month, Queue, Traffic};
@@ -132,13 +134,13 @@ fn damaged_count_is_ignored() {
 fn only_neighbors_behind_the_same_router_are_in_the_lan() {
     let router = u32::from_ne_bytes([192, 168, 1, 1]);
     let routes = format!(
-        "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU\n\
-         eth0 00000000 {router:08X} 0003 0 0 0 00000000 0\n\
-         wg0 0000080A 00000000 0001 0 0 0 00FFFFFF 0\n"
+        "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\n\
+         eth0 00000000 {router:08X} 0003 0 0 0 00000000 0 0 0\n\
+         wg0 0000080A 00000000 0001 0 0 0 00FFFFFF 0 0 0\n"
     );
     let mask = Ipv4Addr::new(255, 255, 255, 0);
     let lan = Lan::of(
-        &routes,
+        &RouteEntries::from_read(routes.as_bytes()).unwrap().0,
         vec![([192, 168, 1, 5].into(), mask), ([10, 8, 0, 2].into(), mask)],
     );
     for ip in ["192.168.1.7", "::ffff:192.168.1.7"] {

@@ -23,7 +23,7 @@ async fn bodies_other_than_json_objects_are_rejected() {
     for (content_type, body, status, details) in [
         (JSON, &b"{"[..], 400, "body: EOF while parsing"),
         (JSON, b"{} {}", 400, "body: "),
-        (JSON, b"\xff", 400, "body: invalid utf-8"),
+        (JSON, b"\xff", 400, "body: invalid UTF-8"),
         (
             JSON,
             b"[]",
