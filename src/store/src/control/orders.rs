@@ -20,10 +20,6 @@ pub(super) enum Order {
 pub(super) enum OrderError {
     #[error("the coordinator refuses: {0}")]
     Refused(String),
-    #[error(
-        "the coordinator is older than 0.19, so only its operator can do this; ask them to run `coordinator node {0}`"
-    )]
-    OldCoordinator(String),
     #[error("the coordinator refuses: {reason}; ask its operator to run `coordinator node {command}`")]
     Forbidden { reason: String, command: String },
     #[error("no coordinator answers: {0}; see `store status`, and try again")]
@@ -82,10 +78,7 @@ impl Order {
             Self::CancelLeave => format!("cancel-drain {id}"),
         };
         match error.code() {
-            Code::PermissionDenied if node.has_old_coordinator() => OrderError::OldCoordinator(command),
-            Code::PermissionDenied | Code::Unauthenticated | Code::Unimplemented => {
-                OrderError::Forbidden { reason, command }
-            }
+            Code::PermissionDenied | Code::Unauthenticated => OrderError::Forbidden { reason, command },
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => {
                 OrderError::Unanswered(reason)
             }

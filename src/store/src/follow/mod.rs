@@ -4,6 +4,7 @@
 
 mod addresses;
 mod backups;
+mod release;
 mod shelf;
 
 use std::io;
@@ -111,7 +112,12 @@ impl Follower {
 
     pub(crate) async fn run(mut self) {
         let backups = Backups::new(Arc::clone(&self.node));
-        tokio::join!(Box::pin(backups.keep()), Box::pin(self.follow(&backups)));
+        let node = Arc::clone(&self.node);
+        tokio::join!(
+            Box::pin(backups.keep()),
+            Box::pin(self.follow(&backups)),
+            Box::pin(release::warn_while_too_old(&node))
+        );
     }
 
     async fn follow(&mut self, backups: &Backups) {

@@ -33,7 +33,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 const REFUSED_DELAY: Duration = Duration::from_secs(60);
 /// A new invitation may not have reached every replica yet.
 const ATTEMPTS: u32 = 2;
-/// Older coordinators do not say when a renewal is needed.
+/// Longest time between two renewals of the certificate.
 const MAX_INTERVAL: Duration = Duration::from_hours(24);
 
 #[derive(Debug, thiserror::Error)]

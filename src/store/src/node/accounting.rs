@@ -69,7 +69,7 @@ async fn count(node: &Node, has_machine_clock: bool) {
 
 /// Returns the month that both this machine and the cluster have reached; `None` before the first registration.
 fn calendar(node: &Node, has_machine_clock: bool) -> Option<CalendarMonth> {
-    // Older coordinators send no time.
+    // The time is 0 if it is unknown.
     let cluster = Some(node.process.seen()?.time / 1_000).filter(|seconds| *seconds > 0);
     let machine = has_machine_clock.then(|| SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
     CalendarMonth::by_all(cluster.into_iter().chain(machine.map(|time| time.as_secs())))

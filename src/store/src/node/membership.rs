@@ -348,11 +348,9 @@ impl agent::Node for Member {
         if node.disks.take_news() {
             node.needs_inventory.notify_one();
         }
-        // An older coordinator knows nothing about traffic, but sends no chunks to a full node.
-        let looks_full = offer.allowance != Allowance::Available && node.has_old_coordinator();
         let stats = usage.map(|usage| wire::NodeStats {
             storage_used: signed(usage.used),
-            storage_available: if looks_full { 0 } else { signed(usage.available) },
+            storage_available: signed(usage.available),
             chunks_stored: signed(usage.chunks),
             bandwidth_up: 0,
             bandwidth_down: 0,

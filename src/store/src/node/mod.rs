@@ -218,12 +218,6 @@ impl Node {
         &self.traffic
     }
 
-    /// Returns true if the last heartbeat was accepted by a cluster that does not use the features of 0.19.
-    pub(crate) fn has_old_coordinator(&self) -> bool {
-        let news = self.news.borrow();
-        news.registration > 0 && news.directory.is_none()
-    }
-
     pub(crate) const fn metrics(&self) -> &Metrics {
         &self.metrics
     }

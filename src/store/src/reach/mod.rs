@@ -38,7 +38,6 @@ pub(crate) struct Reacher {
     observer: Observer,
     tunnels: Tunnels,
     place: Place,
-    knows_routes: bool,
     /// The relays that the node may use.
     relays: Vec<String>,
     /// The addresses at those of them that have a tunnel.
@@ -66,7 +65,6 @@ impl Reacher {
             observer: Observer::new(links, credentials),
             tunnels,
             place: Place::default(),
-            knows_routes: false,
             relays: Vec::new(),
             relayed: Vec::new(),
             checks: BTreeMap::new(),
@@ -170,7 +168,7 @@ impl Reacher {
         // An owner who has chosen an address that works, such as one in a VPN, wants no other way in.
         let has_own_way = self.own.listening.ip().is_loopback()
             || !self.own.is_open() && self.checks.get(&self.own.url).is_some_and(|check| check.works());
-        let needs_relay = self.knows_routes && !self.has_public_address() && !has_own_way;
+        let needs_relay = !self.has_public_address() && !has_own_way;
         self.tunnels.use_relays(if needs_relay {
             self.relays.clone()
         } else {
@@ -192,7 +190,6 @@ impl Reacher {
             interfaces: Interfaces::current(),
             replica_hosts: self.observer.replica_hosts(),
         };
-        self.knows_routes = seen.knows_routes;
         self.relays = seen.relays;
         if self.relays.is_empty() {
             let hosts = self.place.replica_hosts.iter();
@@ -276,14 +273,11 @@ impl Reacher {
     /// Has the node register its addresses, if they have changed.
     fn publish(&self) {
         let ranked = self.ranked();
-        let Some((best, _)) = ranked.first() else { return };
-        self.profile.send_modify(|profile| {
-            if self.knows_routes {
-                describe(profile, &ranked, self.place.public_ip);
-            } else {
-                profile.addresses = vec![best.url.clone()];
-            }
-        });
+        if ranked.is_empty() {
+            return;
+        }
+        self.profile
+            .send_modify(|profile| describe(profile, &ranked, self.place.public_ip));
     }
 
     /// Tells the volunteer how others reach the node, or what to change.

@@ -25,8 +25,6 @@ pub(super) struct Observation {
     pub(super) seen_ip: Option<IpAddr>,
     pub(super) public_ip: Option<IpAddr>,
     pub(super) relays: Vec<String>,
-    /// False for an older cluster, in which a node has one address.
-    pub(super) knows_routes: bool,
 }
 
 pub(super) struct Observer {
@@ -69,7 +67,7 @@ impl Observer {
         self.round_trip = began.elapsed();
 
         let mut public_ip: Option<IpAddr> = seen.public_ip.parse().ok();
-        if !seen.knows_routes || public_ip.is_some_and(|ip| ip.is_ipv4()) {
+        if public_ip.is_some_and(|ip| ip.is_ipv4()) {
             self.outsider = None;
         } else {
             // While the outsider is down, the node has not moved.
@@ -86,7 +84,6 @@ impl Observer {
             seen_ip: seen.seen_ip.parse().ok(),
             public_ip,
             relays: seen.relays,
-            knows_routes: seen.knows_routes,
         })
     }
 

@@ -50,7 +50,7 @@ const SECTIONS = {
 /** @returns {Problem[]} */
 export function problems() {
   const reported = [...(state.repair?.problems ?? []), ...(state.cluster?.replica_problems ?? [])];
-  const found = [...reported.map(shown), ...nearlyFullNodes(), ...olderReplica()];
+  const found = [...reported.map(shown), ...nearlyFullNodes()];
   const levels = ["critical", "warning", "notice"];
   return found.sort((a, b) => levels.indexOf(a.level) - levels.indexOf(b.level));
 }
@@ -83,23 +83,6 @@ function nearlyFullNodes() {
       title: `${counted(full.length, "storage node is", "storage nodes are")} nearly full`,
       advice: `${names(full.map((node) => node.node_id))}. Add nodes or delete files.`,
       link: "#nodes",
-    },
-  ];
-}
-
-/**
- * An older replica, which may answer behind a load balancer, does not report these problems. That must not look like health.
- * @returns {Problem[]}
- */
-function olderReplica() {
-  if (!state.cluster || state.cluster.replica_problems) return [];
-  return [
-    {
-      level: "notice",
-      title: "An older replica has answered",
-      advice:
-        "It does not report problems of replicas or nearly full nodes. Check their tables, and finish the upgrade.",
-      link: "#replicas",
     },
   ];
 }
