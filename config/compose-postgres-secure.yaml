@@ -19,7 +19,6 @@ x-settings: &settings
   TLS_CA_FILE: /certs/ca.crt
   AUTH_MODE: enforce
   # Remove this while clients or storage nodes older than 0.13 are in use.
-  AUTH_LEGACY_NODE_ACCESS: "false"
 
 services:
   postgres:

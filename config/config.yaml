@@ -182,8 +182,8 @@ tls:
 auth:
   # off, log (all requests are allowed, but missing permissions are logged) or enforce (AUTH_MODE).
   mode: off
-  # Storage nodes accept certificates and tickets for all chunks, which releases before 0.13 need (AUTH_LEGACY_NODE_ACCESS).
-  legacy_node_access: true
+  # Has no effect; storage nodes always need tickets (AUTH_LEGACY_NODE_ACCESS).
+  legacy_node_access: false
   # OpenID Connect provider whose tokens are accepted too, the audience that they must have, and the claim with the role.
   # oidc_issuer: https://login.example.org
   # oidc_audience: coordinator

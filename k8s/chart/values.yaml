@@ -39,8 +39,6 @@ tls:
   secretName: coordinator-tls
   # Let cert-manager create and renew the certificates, also those of storage nodes and Prometheus.
   certManager: false
-  # Set it to false unless clients or storage nodes older than 0.13 are in use; see docs/operations/upgrading.md.
-  legacyNodeAccess: true
   # Secret with the CA of nodes that join with an invitation; see docs/guides/volunteers.md.
   nodeCaSecretName: null
 

@@ -48,7 +48,6 @@ class Deployment(Launcher):
                 own += [
                     "tls.mode=required",
                     "auth.mode=enforce",
-                    "auth.legacy_node_access=false",
                     f"tls.ca_file={self.ca}",
                 ]
                 own += [f"tls.cert_file=certs/{name}.crt", f"tls.key_file=certs/{name}.key"]

@@ -214,7 +214,6 @@ async fn read_only_database_is_blamed_and_first_tickets_are_issued() {
         ("DATABASE_URL", url.as_str()),
         ("TLS_MODE", "optional"),
         ("AUTH_MODE", "log"),
-        ("AUTH_LEGACY_NODE_ACCESS", "false"),
     ];
     let node = TestNode::start_with(
         &environment,

@@ -148,7 +148,8 @@ def test_stranger_does_not_lock_others_out_of_a_relayed_node(internet, cluster):
     tls.check_hostname = False
 
     def status_for_bad_ticket(machine):
-        status, _ = machine.request("GET", f"{address}/chunks/{chunk}", token="invalid", tls=tls)
+        forged = "zfc_00_anonymous_read_9999999999.invalid"
+        status, _ = machine.request("GET", f"{address}/chunks/{chunk}", token=forged, tls=tls)
         return status
 
     # Single requests come first, because the command line would retry until a lockout ends.

@@ -56,9 +56,7 @@ scripts/check-manifests compares the result with that of kustomize.
 {{- end -}}
 {{- if $values.tls.enabled -}}
 {{- $patch := ($files.Get (printf "%s/secure/tls.yaml" $overlay) | fromYaml).spec.template.spec -}}
-{{- range (index $patch.containers 0).env -}}
-{{- if not (and $values.tls.legacyNodeAccess (eq .name "AUTH_LEGACY_NODE_ACCESS")) }}{{ $env = append $env . }}{{ end -}}
-{{- end -}}
+{{- $env = concat $env (index $patch.containers 0).env -}}
 {{- $_ := set $container "volumeMounts" (concat $container.volumeMounts (index $patch.containers 0).volumeMounts) -}}
 {{- range $patch.volumes }}{{ $_ := set .secret "secretName" $values.tls.secretName }}{{ end -}}
 {{- $_ := set $pod "volumes" (concat $pod.volumes $patch.volumes) -}}

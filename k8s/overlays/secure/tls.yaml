@@ -13,9 +13,6 @@ spec:
               value: required
             - name: AUTH_MODE
               value: enforce
-            # Remove this while clients or storage nodes older than 0.13 are in use.
-            - name: AUTH_LEGACY_NODE_ACCESS
-              value: "false"
             - name: TLS_CERT_FILE
               value: /tls/tls.crt
             - name: TLS_KEY_FILE

@@ -67,7 +67,7 @@ pub struct ClusterStatus {
     #[serde(default)]
     #[schema(required)]
     pub open_addresses: Vec<String>,
-    /// True if permissions are enforced, but storage nodes still accept certificates and tickets that are valid for all chunks.
+    /// Always false, because storage nodes accept only tickets.
     #[serde(default)]
     #[schema(required)]
     pub legacy_node_access: bool,

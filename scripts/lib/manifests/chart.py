@@ -15,14 +15,15 @@ from lib.manifests.kustomization import parse, render, schema_problems
 
 CHART = "k8s/chart"
 NAMESPACE = "zephyrfs"
-TLS = {"tls": {"enabled": True, "legacyNodeAccess": False}}
+TLS = {"tls": {"enabled": True}}
 POSTGRES = {"postgres": {"enabled": True}}
 STORES = {"storageNodes": {"enabled": True}}
 MONITORING = {"monitoring": {"enabled": True}}
 # Folder in k8s/ -> the values for the same deployment.
 EQUIVALENTS: dict[str, dict[str, Any]] = {
     "base": {},
-    "overlays/cert-manager": {"tls": {"enabled": True, "certManager": True, "legacyNodeAccess": False}},
+    # Values of earlier releases may have legacyNodeAccess, which changes nothing.
+    "overlays/cert-manager": {"tls": {"enabled": True, "certManager": True, "legacyNodeAccess": True}},
     "overlays/five-replicas": {"replicas": 5},
     "overlays/monitoring": MONITORING,
     "overlays/one-node": {"separateMachines": False},

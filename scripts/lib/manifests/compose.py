@@ -143,7 +143,6 @@ def certificate_problems(coordinators: Services) -> Iterator[str]:
     for name, service in coordinators.items():
         certificate = {"TLS_CERT_FILE": f"/certs/{name}.crt", "TLS_KEY_FILE": f"/certs/{name}.key"}
         expected = certificate | {"TLS_MODE": "required", "AUTH_MODE": "enforce", "TLS_CA_FILE": "/certs/ca.crt"}
-        expected["AUTH_LEGACY_NODE_ACCESS"] = "false"
         yield from (f"{name}: {problem}" for problem in differences(service["environment"], expected))
         if not any(is_certificates(mount) for mount in service["volumes"]):
             yield f"{name}: does not get the certificates"

@@ -39,7 +39,7 @@ mod voucher;
 pub use accept::{Acceptor, ServerStream};
 pub use certificates::{Certificates, Expiry, NewFiles};
 pub use chunk_ticket::{
-    ChunkOperation, ChunkTicket, Receipt, TICKET_SIZES_CAPABILITY, TICKET_TREES_CAPABILITY,
+    ChunkOperation, ChunkTicket, NEEDS_TICKET, Receipt, TICKET_SIZES_CAPABILITY, TICKET_TREES_CAPABILITY,
     TICKETS_CAPABILITY, TicketChecker, TicketHead, TicketKey, TicketPlace,
 };
 pub use client_files::{ClientFiles, TrustedAuthorities, for_joined_node, is_joined_node, unverified};

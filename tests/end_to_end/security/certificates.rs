@@ -30,12 +30,10 @@ async fn revoked_certificate_loses_its_connections_and_its_tickets() {
         }
     };
     assert!(!ended.is_timeout(), "{ended}");
-    for user in [&ticket, "client"] {
-        until("the node refuses it", async || {
-            (network.at_node(user, "GET", 0, &chunk).await == 401).then_some(())
-        })
-        .await;
-    }
+    until("the node refuses its ticket", async || {
+        (network.at_node(&ticket, "GET", 0, &chunk).await == 401).then_some(())
+    })
+    .await;
     let row = network.get("operator", "/tokens").await.1["items"][0].clone();
     assert_eq!(row["name"], "client", "{row}");
     let path = format!("/tokens/{}", row["id"].as_str().unwrap());

@@ -16,15 +16,7 @@ const CONTENTS: [&str; 4] = ["first secret", "second secret", "third secret", "f
 async fn files_of_others_stay_intact_and_secret() {
     let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
     let random = &mut Dice::seed_from_u64(seed);
-    let network = Network::start(
-        2,
-        &[
-            "auth.legacy_node_access=false",
-            "coordinator.gc_grace=0s",
-            "coordinator.trim_after=1s",
-        ],
-    )
-    .await;
+    let network = Network::start(2, &["coordinator.gc_grace=0s", "coordinator.trim_after=1s"]).await;
     let ids = [0, 1, 2, 3].map(|number| format!("honest/{number}"));
     let files: Vec<_> = ids.iter().zip(CONTENTS).collect();
     for (id, content) in &files[..2] {

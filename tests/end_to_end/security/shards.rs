@@ -8,7 +8,6 @@ use super::network::{Network, hash};
 #[tokio::test(flavor = "multi_thread")]
 async fn holder_of_a_shard_reads_the_others_only_for_a_client_with_a_ticket() {
     let settings = [
-        "auth.legacy_node_access=false",
         "coordinator.gc_grace=0s",
         "coordinator.heartbeat_interval=300ms",
         "coordinator.heartbeat_flush=100ms",

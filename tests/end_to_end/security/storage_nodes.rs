@@ -1,29 +1,27 @@
 //! Access to the chunks on storage nodes.
 
 use std::fs;
+use std::time::UNIX_EPOCH;
 
 use serde_json::json;
 use zephyrfs_proto::batch::{self, Item, Reply};
 use zephyrfs_tests::{TestStore, run_to_end, until};
-use zephyrfs_tls::Token;
 
 use super::network::{Network, file, hash, is_private};
 
-fn legacy_ticket(token: &str) -> String {
-    let ticket = token.parse::<Token>().unwrap().ticket().unwrap().header();
-    ticket.to_str().unwrap().trim_start_matches("Bearer ").to_owned()
+/// Returns the ticket for all chunks that clients before 0.13 made from a token.
+fn self_made_ticket(token: &str) -> String {
+    let (id, secret) = token.trim_start_matches("zfs_").split_once('_').unwrap();
+    let expires_at = UNIX_EPOCH.elapsed().unwrap().as_secs() + 3_600;
+    let mut signature = blake3::Hasher::new_keyed(blake3::hash(secret.as_bytes()).as_bytes());
+    signature.update(b"zephyrfs ticket for storage nodes");
+    signature.update(&expires_at.to_le_bytes());
+    format!("zft_{id}_{expires_at}_{}", signature.finalize())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ticket_is_for_one_operation_on_one_chunk_at_one_node() {
-    let mut network = Network::start(
-        2,
-        &[
-            "auth.legacy_node_access=false",
-            "coordinator.heartbeat_interval=300ms",
-        ],
-    )
-    .await;
+    let mut network = Network::start(2, &["coordinator.heartbeat_interval=300ms"]).await;
     let token = network.token("user", "client", &[]).await;
     network.put("client", "a", "one").await;
     network.put(&token, "b", "other").await;
@@ -45,7 +43,6 @@ async fn ticket_is_for_one_operation_on_one_chunk_at_one_node() {
             (&for_deletion, "DELETE", 0, &one, 409),
             ("", "GET", 0, &one, 401),
             (&token, "GET", 0, &one, 401),
-            (&legacy_ticket(&token), "GET", 0, &one, 403),
             ("operator", "GET", 0, &one, 403),
         ] {
             assert_eq!(
@@ -62,10 +59,6 @@ async fn ticket_is_for_one_operation_on_one_chunk_at_one_node() {
             "{user} {operation}"
         );
     }
-    assert_eq!(
-        network.get("operator", "/cluster").await.1["legacy_node_access"],
-        false
-    );
 
     until("s1 may not read the chunk between two audits", async || {
         (network.ticket("s1", "read", "a", (&one, "s0")).await == Err(403)).then_some(())
@@ -103,39 +96,35 @@ async fn ticket_is_for_one_operation_on_one_chunk_at_one_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn legacy_access_is_not_for_prefixes_or_for_nodes_without_a_task() {
-    let network = Network::start(2, &[]).await;
+async fn only_tickets_are_accepted_even_if_the_configuration_names_legacy_access() {
+    let network = Network::start(2, &["auth.legacy_node_access=true"]).await;
     network.put("client", "n1/a", "one").await;
     let chunk = hash("one");
-    let ticket = async |role, prefixes| legacy_ticket(&network.token("user", role, prefixes).await);
+    let self_made = self_made_ticket(&network.token("user", "client", &[]).await);
+    let url = format!("{}/chunks/{chunk}", network.stores[0].address());
     for (user, method, expected) in [
-        ("viewer", "GET", 200),
-        ("viewer", "PUT", 403),
-        ("client", "POST", 200),
-        ("client", "DELETE", 403),
-        ("operator", "DELETE", 409),
-        (&ticket("client", &[]).await, "GET", 200),
-        (&ticket("client", &["n1"]).await, "GET", 403),
-        (&ticket("node", &[]).await, "GET", 403),
-        ("limited", "GET", 403),
+        ("viewer", "GET", 403),
+        ("client", "POST", 403),
+        ("operator", "DELETE", 403),
         ("n1", "GET", 403),
+        (&self_made, "GET", 401),
     ] {
-        assert_eq!(
-            network.at_node(user, method, 0, &chunk).await,
-            expected,
-            "{user} {method}"
-        );
+        let response = network.request(user, method, &url).send().await.unwrap();
+        assert_eq!(response.status(), expected, "{user} {method}");
+        let reason = response.text().await.unwrap();
+        assert!(reason.contains("older than 0.19, upgrade it"), "{reason}");
     }
+    let log = network.coordinator.log().join("\n");
+    assert!(log.contains("auth.legacy_node_access has no effect"), "{log}");
     assert_eq!(network.read("limited", "n1/a").await.unwrap(), "one");
     let deleted = network.run("operator", &["file", "delete", "n1/a"]).await;
     assert_eq!(deleted.code, Some(0), "{deleted:?}");
+    let for_deletion = network.ticket("operator", "delete", "", (&chunk, "s0")).await;
     assert_eq!(
-        network.at_node("operator", "DELETE", 0, &chunk).await,
+        network.at_node(&for_deletion.unwrap(), "DELETE", 0, &chunk).await,
         409,
         "the file can still be restored"
     );
-    let status = network.run("operator", &["status", "-o", "table"]).await;
-    assert!(status.stdout.contains("auth.legacy_node_access"), "{status:?}");
     let metrics = format!("{}/metrics", network.stores[0].address());
     for (user, expected) in [("viewer", 200), ("limited", 403), ("", 401)] {
         assert_eq!(
@@ -214,35 +203,10 @@ async fn wrong_size_or_hash_spoils_no_chunk_for_others() {
     network.end().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "scripts/test upgrade"]
-async fn released_client_works_until_legacy_access_is_turned_off() {
-    let program =
-        std::path::PathBuf::from(std::env::var_os("RELEASED_DIR").unwrap()).join("d8539b9/coordinator");
-    for is_allowed in [true, false] {
-        let network = Network::start(2, &[&format!("auth.legacy_node_access={is_allowed}")]).await;
-        let source = network.local("old");
-        for user in ["client", &network.token("user", "client", &[]).await] {
-            fs::write(&source, user).unwrap();
-            let mut command = tokio::process::Command::new(&program);
-            command
-                .args(["file", "put", &source, "--id", "f"])
-                .envs(network.environment(user));
-            let ended = command.output().await.unwrap();
-            assert_eq!(ended.status.success(), is_allowed, "{ended:?}");
-            assert_eq!(
-                network.read("client", "f").await.ok().as_deref(),
-                is_allowed.then_some(user)
-            );
-        }
-        network.end().await;
-    }
-}
-
 /// With a second node, an audit could give it a task at any time.
 #[tokio::test(flavor = "multi_thread")]
 async fn node_without_a_task_gets_no_ticket_for_a_chunk_that_it_holds() {
-    let network = Network::start(1, &["auth.legacy_node_access=false"]).await;
+    let network = Network::start(1, &[]).await;
     let source = network.local("source");
     fs::write(&source, "one").unwrap();
     let stored = network
@@ -263,7 +227,7 @@ async fn node_without_a_task_gets_no_ticket_for_a_chunk_that_it_holds() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn team_cannot_send_more_than_it_declares_and_a_node_cannot_use_its_quota() {
-    let network = Network::start(1, &["auth.legacy_node_access=false"]).await;
+    let network = Network::start(1, &[]).await;
     let (team, chunk) = (network.token("team", "client", &["team/"]).await, hash("content"));
     assert_eq!(
         network
@@ -328,7 +292,7 @@ async fn node_takes_its_id_from_its_certificate_whose_expiry_is_a_problem() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_chunk_of_a_batch_needs_its_own_ticket_and_content() {
-    let network = Network::start(2, &["auth.legacy_node_access=false"]).await;
+    let network = Network::start(2, &[]).await;
     network.put("client", "a", "one").await;
     network.put("client", "b", "two").await;
     let ticket = async |operation| {

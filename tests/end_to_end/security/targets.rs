@@ -358,7 +358,7 @@ async fn idempotency_keys_belong_to_their_caller() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn naming_a_chunk_gives_no_access_but_having_its_content_does() {
-    let network = Network::start(2, &["auth.legacy_node_access=false"]).await;
+    let network = Network::start(2, &[]).await;
     let (owner, user) = (
         network.token("owner", "client", &["a/"]).await,
         network.token("user", "client", &["b/"]).await,
@@ -475,7 +475,7 @@ async fn naming_a_chunk_gives_no_access_but_having_its_content_does() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_for_several_files_check_each_one_and_save_calls() {
-    let mut network = Network::start(2, &["auth.legacy_node_access=false"]).await;
+    let mut network = Network::start(2, &[]).await;
     let user = network.token("user", "client", &["b/"]).await;
     network.put("client", "a/secret", "secret").await;
     let [folder, copy] = ["b", "copy"].map(|name| network.local(name));
@@ -557,7 +557,7 @@ async fn requests_for_several_files_check_each_one_and_save_calls() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transfers_with_a_prefix_outlast_changes_of_their_file() {
-    let network = Network::start(2, &["auth.legacy_node_access=false"]).await;
+    let network = Network::start(2, &[]).await;
     let user = network.token("user", "client", &["b/"]).await;
     let source = network.local("large");
     let content: String = (0..200).map(|number| format!("{number:1024}")).collect();

@@ -67,7 +67,6 @@ const MAX_NODES_BEHIND: usize = 1_000;
 pub(crate) fn cluster_status(
     status: EngineStatus,
     open_addresses: Vec<String>,
-    legacy_node_access: bool,
     mut behind: Vec<NodeBehind>,
 ) -> ClusterStatus {
     let node_failure_tolerance = node_failure_tolerance(&behind, status.failure_tolerance);
@@ -75,14 +74,12 @@ pub(crate) fn cluster_status(
     let problems = replica_problems(&ReplicaFacts {
         status: &status,
         open_addresses: &open_addresses,
-        has_legacy_node_access: legacy_node_access,
     });
     ClusterStatus {
         replica_problems: Convert::convert(problems),
         node_failure_tolerance,
         nodes_behind: Convert::convert(behind),
         open_addresses,
-        legacy_node_access,
         ..ClusterStatus::convert(status)
     }
 }
@@ -149,7 +146,6 @@ mod tests {
         let status = super::cluster_status(
             EngineStatus::default(),
             vec!["0.0.0.0:8090".to_owned()],
-            true,
             Vec::new(),
         );
         let kinds: Vec<_> = status
@@ -157,7 +153,7 @@ mod tests {
             .iter()
             .map(|problem| &problem.kind)
             .collect();
-        assert_eq!(kinds, ["no_leader", "open_access", "legacy_node_access"]);
+        assert_eq!(kinds, ["no_leader", "open_access"]);
         let first = &status.replica_problems[0];
         assert_eq!(first.severity, "critical");
         assert_eq!(first.summary, "No leader: changes are impossible");

@@ -20,21 +20,17 @@ impl Convert<Verdict> for wire::CheckTicketResponse {
             ),
             Verdict::Forbidden(reason) => refusal(reason, true),
             Verdict::Permitted(Permit {
-                name,
                 may_write,
-                is_for_all_chunks,
                 public_key,
                 receipt,
             }) => Self {
                 success: true,
                 message: "ticket accepted".to_owned(),
-                name,
                 may_write,
                 checks_chunks: true,
-                is_forbidden: false,
-                is_for_all_chunks,
                 public_key,
                 receipt,
+                ..Self::default()
             },
         }
     }

@@ -1,6 +1,6 @@
 //! The folder of `coordinator cluster init`. Its subfolder `ca` has everything from which the others can be written again.
 
-use std::fs::{self, DirBuilder};
+use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

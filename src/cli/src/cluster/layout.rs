@@ -186,7 +186,6 @@ tls:
   node_ca_key_file: node-ca.key
 auth:
   mode: enforce
-  legacy_node_access: false
 "
         )
     }

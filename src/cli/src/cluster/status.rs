@@ -62,12 +62,6 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
             ),
         ));
     }
-    // A cluster that is still forming begins with data version 1, which has no tickets.
-    if status.legacy_node_access && status.data_version > 1 {
-        let text =
-            "storage nodes accept certificates and tickets for all chunks; turn off auth.legacy_node_access";
-        fields.push(("Legacy access", text.to_owned()));
-    }
     for replica in &status.foreign_replicas {
         fields.push((
             "Other cluster",

@@ -60,6 +60,11 @@ fn run_logged(loaded: &Loaded, signals: SignalThread) -> Result<(), AppError> {
     if loaded.config.database.is_url_ignored() {
         tracing::warn!("{IGNORED_URL}");
     }
+    if loaded.config.auth.legacy_node_access {
+        tracing::warn!(
+            "auth.legacy_node_access has no effect, because storage nodes always need tickets; remove it"
+        );
+    }
     let threads = Threads {
         workers: Some(worker_threads()),
         ..Threads::default()

@@ -150,7 +150,6 @@ pub(super) fn limits(config: &Config) -> Limits {
 /// Returns the settings of the service.
 pub(super) fn service(config: &Config) -> Settings {
     Settings {
-        legacy_node_access: config.auth.legacy_node_access,
         node_backup_interval: config
             .backup
             .recovery_key_file

@@ -316,8 +316,8 @@ section! {
     pub(crate) struct Auth("auth") {
         /// client authorization: `off`, `log` (all requests are allowed, missing permissions are logged) or `enforce`
         mode: AuthMode = default("off", AUTH_MODES).env("AUTH_MODE"),
-        /// storage nodes accept certificates and tickets for all chunks, which clients and nodes before 0.13 need
-        legacy_node_access: bool = default("true", Kind::Boolean).env("AUTH_LEGACY_NODE_ACCESS"),
+        /// has no effect; storage nodes always need tickets
+        legacy_node_access: bool = default("false", Kind::Boolean).env("AUTH_LEGACY_NODE_ACCESS"),
         /// URL of an OpenID Connect provider whose tokens are also accepted; must exactly match the issuer in its tokens
         oidc_issuer: Option<String> = optional(Kind::Issuer),
         /// audience that its tokens must have: the coordinator's client id at the provider

@@ -20,8 +20,6 @@ pub struct ReplicaFacts<'a> {
     pub status: &'a EngineStatus,
     /// Addresses of this replica where anyone can change data.
     pub open_addresses: &'a [String],
-    /// Permissions are enforced, but storage nodes accept certificates and tickets that are valid for all chunks.
-    pub has_legacy_node_access: bool,
 }
 
 /// A condition of the replicas that needs an operator.
@@ -48,8 +46,6 @@ pub enum ReplicaProblem {
     Foreign(Vec<String>),
     /// Anyone can change data at these addresses.
     OpenAccess(Vec<String>),
-    /// Storage nodes accept certificates and tickets that are valid for all chunks.
-    LegacyNodeAccess,
     /// The cluster has not upgraded to the newest data version.
     OldDataVersion {
         /// Its current version.
@@ -73,7 +69,6 @@ impl ReplicaProblem {
             Self::NotReady(_) => "not_ready",
             Self::Foreign(_) => "foreign_replicas",
             Self::OpenAccess(_) => "open_access",
-            Self::LegacyNodeAccess => "legacy_node_access",
             Self::OldDataVersion { .. } => "old_data_version",
             Self::SettingsDiffer(_) => "settings_differ",
         }
@@ -88,10 +83,7 @@ impl ReplicaProblem {
             | Self::Silent { tolerance: 0, .. }
             | Self::Foreign(_) => Severity::Critical,
             Self::RepairWaits | Self::Silent { .. } | Self::NotReady(_) => Severity::Warning,
-            Self::OpenAccess(_)
-            | Self::LegacyNodeAccess
-            | Self::OldDataVersion { .. }
-            | Self::SettingsDiffer(_) => Severity::Notice,
+            Self::OpenAccess(_) | Self::OldDataVersion { .. } | Self::SettingsDiffer(_) => Severity::Notice,
         }
     }
 
@@ -107,7 +99,6 @@ impl ReplicaProblem {
             | Self::NoLeader
             | Self::LeaderStalled(_)
             | Self::NotReady(_)
-            | Self::LegacyNodeAccess
             | Self::OldDataVersion { .. } => 1,
         }
     }
@@ -127,9 +118,6 @@ pub fn replica_problems(facts: &ReplicaFacts<'_>) -> Vec<ReplicaProblem> {
     }
     if !facts.open_addresses.is_empty() {
         problems.push(ReplicaProblem::OpenAccess(facts.open_addresses.to_vec()));
-    }
-    if facts.has_legacy_node_access {
-        problems.push(ReplicaProblem::LegacyNodeAccess);
     }
     if let Some(reason) = &status.version.pending {
         problems.push(ReplicaProblem::OldDataVersion {

@@ -203,6 +203,14 @@ impl NodeRow {
         NodeKind::of(&self.capabilities)
     }
 
+    /// Returns true if clients reach the node over HTTPS, and therefore show it tickets.
+    pub fn serves_https(&self) -> bool {
+        let is_https = |scheme: &str| scheme.eq_ignore_ascii_case("https://");
+        self.addresses
+            .iter()
+            .any(|address| address.get(..8).is_some_and(is_https))
+    }
+
     /// Returns true if the node makes, stores, verifies and decodes shards.
     pub fn handles_shards(&self) -> bool {
         self.kind().verifies() && self.capabilities.contains_key(SHARDS)

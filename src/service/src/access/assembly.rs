@@ -3,7 +3,7 @@
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::row::{CopyState, NodeRow, strength_of};
+use zephyrfs_core::row::{CopyState, strength_of};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::{ChunkOperation, Permission};
 
@@ -17,7 +17,7 @@ pub(super) const ASSEMBLE: &str = "assemble";
 impl Access {
     /// Checks that the caller has a shard of the one chunk that it names. Returns the running nodes with shards, including the caller.
     ///
-    /// A node could claim a shard of any chunk. So it gets tickets only for a client's ticket, unless it has legacy access anyway.
+    /// A node could claim a shard of any chunk. So it gets tickets only for a client's ticket.
     pub(super) async fn permit_assembly(
         &self,
         places: &[(ChunkId, NodeId)],
@@ -70,16 +70,10 @@ impl Access {
         if strength_of(holders.iter().map(|(.., shard)| Some(*shard))) == 0 {
             return forbidden(format!("too few shards of chunk {id} are on running nodes"));
         }
-        let has_legacy_access = self.allows_legacy_access()
-            && !view
-                .nodes
-                .get(node)
-                .map(AsRef::as_ref)
-                .is_some_and(NodeRow::has_joined);
         let needs_tickets = holders
             .iter()
             .any(|(_, address, _)| address.to_ascii_lowercase().starts_with("https://"));
-        if identity.is_some() && needs_tickets && !has_legacy_access {
+        if identity.is_some() && needs_tickets {
             let check = wire::CheckTicketRequest {
                 ticket: client_ticket,
                 node_id: node.to_string(),

@@ -2,14 +2,19 @@
 
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::Freshness;
-use zephyrfs_core::id::ChunkId;
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_tls::{ChunkOperation, ChunkTicket, serial_number};
+use zephyrfs_tls::{ChunkOperation, ChunkTicket, NEEDS_TICKET};
 
 use super::Access;
 use super::tickets::{is_hex, key_row, public_key};
 use super::tokens::{revocation_row, valid_token};
-use crate::base::{Identity, Reach, RequestContext, ServiceError, local, validate};
+use crate::base::{RequestContext, ServiceError, local};
+
+/// Clients before 0.13 show a node their certificate, or a ticket of their own with this prefix.
+const SELF_MADE_PREFIX: &str = "zft_";
+
+/// Nodes before 0.13 name neither themselves nor the chunk.
+const NODE_IS_TOO_OLD: &str = "this storage node is too old to check tickets; upgrade it to 0.19 or later";
 
 /// Answer to a storage node that asks about a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,12 +30,8 @@ pub enum Verdict {
 /// Details of a permission.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Permit {
-    /// Name of the client, for legacy access.
-    pub name: String,
     /// The client may store chunks.
     pub may_write: bool,
-    /// The answer is the same for every chunk.
-    pub is_for_all_chunks: bool,
     /// Key that signed the ticket.
     pub public_key: Vec<u8>,
     /// Receipt for the client, if the node has asked for one.
@@ -48,31 +49,27 @@ impl Access {
         context: RequestContext,
     ) -> Result<Verdict, ServiceError> {
         context.scope.check(&check.node_id)?;
-        if let Some(ticket) = ChunkTicket::parse(&check.ticket) {
-            // This replica may not have the newest key or token yet.
-            return match self
-                .check_chunk_ticket(&ticket, &check, local(), &context)
-                .await?
-            {
-                Verdict::Invalid => {
-                    self.check_chunk_ticket(&ticket, &check, Freshness::default(), &context)
-                        .await
-                }
-                verdict => Ok(verdict),
-            };
+        if check.chunk_id.is_empty() {
+            return Ok(Verdict::Forbidden(NODE_IS_TOO_OLD.to_owned()));
         }
-        let identity = match &check.certificate {
-            None => self.holder_of_ticket(&check.ticket).await?,
-            Some(wire::ClientCertificate { name, roles, serial }) => match serial_number(serial) {
-                Some(serial) if !self.is_revoked(&serial, context.deadline).await? => {
-                    Some(Identity::of_certificate(name, roles, &serial, None))
-                }
-                Some(_) | None => None,
-            },
+        let Some(ticket) = ChunkTicket::parse(&check.ticket) else {
+            let is_old_client = check.ticket.is_empty() || check.ticket.starts_with(SELF_MADE_PREFIX);
+            return Ok(if is_old_client {
+                Verdict::Forbidden(NEEDS_TICKET.to_owned())
+            } else {
+                Verdict::Invalid
+            });
         };
-        match identity {
-            Some(identity) => self.check_legacy(identity, check, &context).await,
-            None => Ok(Verdict::Invalid),
+        // This replica may not have the newest key or token yet.
+        match self
+            .check_chunk_ticket(&ticket, &check, local(), &context)
+            .await?
+        {
+            Verdict::Invalid => {
+                self.check_chunk_ticket(&ticket, &check, Freshness::default(), &context)
+                    .await
+            }
+            verdict => Ok(verdict),
         }
     }
 
@@ -126,53 +123,5 @@ impl Access {
             permit.receipt = own.receipt(head.holder, &check.chunk_id);
         }
         Ok(Verdict::Permitted(permit))
-    }
-
-    /// Checks a client that has shown its certificate, or a ticket for all chunks.
-    async fn check_legacy(
-        &self,
-        identity: Identity,
-        check: wire::CheckTicketRequest,
-        context: &RequestContext,
-    ) -> Result<Verdict, ServiceError> {
-        // Older nodes name neither the operation nor the chunk.
-        let operation = ChunkOperation::named(&check.operation).unwrap_or(ChunkOperation::Read);
-        let chunk: Option<ChunkId> = validate::optional_id(&self.base.limits, "chunk_id", check.chunk_id)?;
-        let (name, verb) = (&identity.name, operation.as_str());
-        let reach = identity.reach_for(operation);
-        let is_for_tasks = (&reach, operation) == (&Some(Reach::OwnNode), ChunkOperation::Read);
-        let (obstacle, is_final) = match (&reach, &chunk) {
-            (None, _) => (Some(format!("{name} may not {verb} chunks")), true),
-            (Some(Reach::Files(_)), _) => (
-                Some(format!(
-                    "{name} has prefixes, and needs a ticket from the coordinator"
-                )),
-                true,
-            ),
-            _ if !self.allows_legacy_access() => (
-                Some(format!(
-                    "{name} needs a ticket from the coordinator, because auth.legacy_node_access is off; upgrade the client"
-                )),
-                true,
-            ),
-            (_, Some(chunk)) if is_for_tasks => (
-                self.obstacle(&identity, operation, None, std::slice::from_ref(chunk), context)
-                    .await?,
-                false,
-            ),
-            _ => (None, false),
-        };
-        if let Some(reason) = obstacle {
-            let is_denied = context.scope.forbid(reason.clone()).is_err();
-            if is_denied || is_final {
-                return Ok(Verdict::Forbidden(reason));
-            }
-        }
-        Ok(Verdict::Permitted(Permit {
-            may_write: identity.reach_for(ChunkOperation::Write).is_some(),
-            is_for_all_chunks: !is_for_tasks,
-            name: identity.name,
-            ..Permit::default()
-        }))
     }
 }

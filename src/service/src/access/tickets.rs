@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_core::command::{PAGE, TokenChange};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
 use zephyrfs_core::row::route::Site;
@@ -15,8 +14,7 @@ use zephyrfs_core::{ReadSet, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::joined::{JOINED_CAPABILITY, server_name};
 use zephyrfs_tls::{
-    ChunkOperation, TICKET_SIZES_CAPABILITY, TICKET_TREES_CAPABILITY, TICKETS_CAPABILITY, TicketKey,
-    TicketPlace,
+    ChunkOperation, TICKET_SIZES_CAPABILITY, TICKET_TREES_CAPABILITY, TicketKey, TicketPlace,
 };
 
 use super::Access;
@@ -40,7 +38,7 @@ const FILES_AT_ONCE: usize = 4;
 /// Tickets in the order of the request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Tickets {
-    /// Empty for a node that only knows legacy access.
+    /// One for each chunk.
     pub tickets: Vec<String>,
     /// End of their validity in Unix seconds.
     pub expires_at: u64,
@@ -55,11 +53,6 @@ pub struct Tickets {
 }
 
 impl Access {
-    /// Returns true if storage nodes accept certificates and the tickets that clients create themselves.
-    pub fn allows_legacy_access(&self) -> bool {
-        self.base.configured.legacy_node_access || !self.base.has_authors()
-    }
-
     /// Issues tickets for chunks on nodes.
     ///
     /// # Errors
@@ -124,18 +117,13 @@ impl Access {
             .base
             .view("the nodes", reads, local(), context.deadline)
             .await?;
-        let has_prefixes =
-            identity.is_some_and(|identity| matches!(identity.reach_for(operation), Some(Reach::Files(_))));
-        let may_use_legacy = self.allows_legacy_access() && !has_prefixes;
-        let is_published = match self.publish(key, &view, &context).await {
-            Ok(()) => true,
-            // Files stay readable while the state cannot be written.
-            Err(error) if may_use_legacy => {
-                tracing::debug!(%error, "Cannot store the key for tickets");
-                false
+        if let Err(error) = self.publish(key, &view, &context).await {
+            // Only nodes with HTTPS are shown tickets. Files on others stay readable while the state cannot be written.
+            if view.nodes.values().any(|row| row.serves_https()) {
+                return Err(error);
             }
-            Err(error) => return Err(error),
-        };
+            tracing::debug!(%error, "Cannot store the key for tickets");
+        }
         let usual_end = (self.base.now().as_millis() / 1_000 + VALIDITY).next_multiple_of(60);
         let expires_at = identity
             .and_then(|identity| identity.expires_at)
@@ -159,15 +147,8 @@ impl Access {
         } else {
             self.joining()?.authority.roots.clone()
         };
-        let gets_ticket = |node: &NodeId| {
-            let is_old = view.nodes.contains_key(node) && !has(node, TICKETS_CAPABILITY);
-            is_published && !(is_old && may_use_legacy)
-        };
-        // Older replicas cannot check a shared signature.
-        let may_share = self.base.has_version(Version::DIRECTORY);
         let wanted: Vec<_> = places
             .iter()
-            .filter(|(_, node)| gets_ticket(node))
             .map(|(chunk, node)| TicketPlace {
                 node: node.as_str(),
                 chunk: chunk.as_str(),
@@ -175,19 +156,10 @@ impl Access {
                     .get(chunk)
                     .copied()
                     .filter(|_| has(node, TICKET_SIZES_CAPABILITY)),
-                may_share: may_share && has(node, TICKET_TREES_CAPABILITY),
+                may_share: has(node, TICKET_TREES_CAPABILITY),
             })
             .collect();
-        let mut signed = key.tickets(&holder, operation, expires_at, &wanted).into_iter();
-        let tickets = places
-            .iter()
-            .map(|(_, node)| {
-                gets_ticket(node)
-                    .then(|| signed.next())
-                    .flatten()
-                    .unwrap_or_default()
-            })
-            .collect();
+        let tickets = key.tickets(&holder, operation, expires_at, &wanted);
         Ok(At {
             index,
             value: Tickets {
@@ -211,10 +183,7 @@ impl Access {
         let Some(identity) = context.scope.identity() else {
             return Ok(BTreeMap::new());
         };
-        // Older replicas cannot check such tickets.
-        let is_bound = operation == ChunkOperation::Write
-            && context.scope.is_enforced()
-            && self.base.has_version(Version::SIZES);
+        let is_bound = operation == ChunkOperation::Write && context.scope.is_enforced();
         let check = |(file, chunks): (Option<FileId>, Vec<ChunkId>)| async move {
             self.obstacle(identity, operation, file.as_ref(), &chunks, context)
                 .await?
@@ -279,8 +248,7 @@ impl Access {
     /// Stores the key for tickets before it is needed, so that files stay readable while the database takes no writes. Never returns.
     pub async fn keep_key_published(&self) {
         loop {
-            if self.base.has_authors()
-                && self.base.engine.status().not_ready.is_none()
+            if self.base.engine.status().not_ready.is_none()
                 && let Err(error) = self.published_key(&RequestContext::default()).await
             {
                 tracing::debug!(%error, "Cannot store the key for tickets");
@@ -332,7 +300,7 @@ impl Access {
     }
 
     /// Returns the reason why a client may not do something with chunks, for which it names `file`.
-    pub(super) async fn obstacle(
+    async fn obstacle(
         &self,
         identity: &Identity,
         operation: ChunkOperation,

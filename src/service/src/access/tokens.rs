@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use zephyrfs_core::command::{ChangeToken, TokenChange};
 use zephyrfs_core::engine::{At, Freshness};
@@ -14,7 +14,7 @@ use zephyrfs_core::row::{Fingerprint, TokenKind, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 use zephyrfs_proto::rest::CallerRecord;
-use zephyrfs_tls::{Permission, TOKEN_PREFIX, Ticket, secret_digest, serial_number, token_id};
+use zephyrfs_tls::{Permission, TOKEN_PREFIX, secret_digest, serial_number, token_id};
 
 use super::Access;
 use crate::base::{
@@ -283,11 +283,7 @@ impl Access {
         }
     }
 
-    pub(super) async fn is_revoked(
-        &self,
-        serial: &str,
-        deadline: Option<Instant>,
-    ) -> Result<bool, ServiceError> {
+    async fn is_revoked(&self, serial: &str, deadline: Option<Instant>) -> Result<bool, ServiceError> {
         let view = self.view_of_token(revocation_row(serial), deadline).await?;
         Ok(!view.tokens.is_empty())
     }
@@ -354,31 +350,8 @@ impl Access {
         let Some((id, secret)) = parse(token) else {
             return Ok(None);
         };
-        self.holder_if(id, |row| is_same(&row.digest, &digest(secret)))
-            .await
-    }
-
-    /// Returns the holder of the token that a legacy ticket belongs to; `None` if the ticket is invalid.
-    ///
-    /// # Errors
-    /// [`ServiceError`] if the state cannot be read.
-    pub(super) async fn holder_of_ticket(&self, ticket: &str) -> Result<Option<Identity>, ServiceError> {
-        let Some(ticket) = Ticket::parse(ticket) else {
-            return Ok(None);
-        };
-        // Clients of storage nodes have no other clock to compare with.
-        let now = SystemTime::now();
-        self.holder_if(ticket.token, |row| ticket.is_valid(row.digest.as_bytes(), now))
-            .await
-    }
-
-    async fn holder_if(
-        &self,
-        id: &str,
-        is_proven: impl Fn(&TokenRow) -> bool,
-    ) -> Result<Option<Identity>, ServiceError> {
         let view = self.view_of_token(id.to_owned(), None).await?;
-        let row = valid_token(&view, id, self.base.now()).filter(|row| is_proven(row));
+        let row = valid_token(&view, id, self.base.now()).filter(|row| is_same(&row.digest, &digest(secret)));
         Ok(row.map(|row| Identity::of_token(id, row)))
     }
 

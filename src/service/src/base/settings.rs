@@ -55,8 +55,6 @@ section! {
         /// move copies from full to empty nodes while no repair is pending
         rebalance: bool = default("true", Kind::Boolean),
     } derived {
-        /// Storage nodes accept certificates, and tickets for all chunks.
-        legacy_node_access: bool = true,
         /// Interval of backups on storage nodes; `None` if they are off.
         node_backup_interval: Option<Duration> = None,
     }

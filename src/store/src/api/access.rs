@@ -1,7 +1,7 @@
 //! Decides who may use the chunks.
 //!
-//! Clients show a ticket, or with legacy access their certificate. A coordinator checks either, because only it knows what was
-//! revoked. The tokens of clients never reach storage nodes.
+//! Clients show a ticket. A coordinator checks it, because only it knows what was revoked. The tokens of clients never reach
+//! storage nodes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use zephyrfs_client::agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::{
-    ChunkOperation, ChunkTicket, ClientInfo, Failures, Grant, Permission, Subject, TOKEN_PREFIX,
+    ChunkOperation, ChunkTicket, ClientInfo, Failures, Grant, NEEDS_TICKET, Permission, Subject,
     TicketChecker,
 };
 
@@ -33,7 +33,7 @@ const MAX_FAILURES: u32 = 20;
 /// Reason for a denial.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Denied {
-    #[error("use a ticket from this network's coordinator")]
+    #[error("{NEEDS_TICKET}")]
     Unknown,
     #[error(
         "metrics need a certificate of this network; never send a token to a storage node, which could abuse it"
@@ -49,7 +49,7 @@ pub(super) enum Denied {
     Unavailable,
 }
 
-/// Time of an answer, and for tickets the key that must have signed each.
+/// Time of an answer, and the key that must have signed each ticket that it applies to.
 type Permit = (Instant, Vec<u8>);
 
 /// Checks requests.
@@ -93,34 +93,27 @@ impl Gate {
         if self.access == Access::Everybody {
             return Ok(());
         }
-        let text = ticket_in(headers);
-        let subject = client
-            .and_then(ClientInfo::certificate)
-            .filter(|_| text.is_none());
-        let ticket = text.and_then(ChunkTicket::parse);
-        let operation = operation
-            .or(ticket.map(|ticket| ticket.head.operation))
-            .unwrap_or(ChunkOperation::Read);
+        let Some(text) = ticket_in(headers) else {
+            return Err(match client.and_then(ClientInfo::certificate) {
+                Some(_) => Denied::Forbidden(NEEDS_TICKET.to_owned()),
+                None => Denied::Unknown,
+            });
+        };
+        let ticket = ChunkTicket::parse(text).ok_or(Denied::Unknown)?;
+        let operation = operation.unwrap_or(ticket.head.operation);
         let length = || {
             headers
                 .get(CONTENT_LENGTH)
                 .map_or(Some(0), |length| length.to_str().ok()?.parse().ok())
         };
-        if let Some(size) = ticket.and_then(|ticket| ticket.size)
+        if let Some(size) = ticket.size
             && (headers.contains_key(TRANSFER_ENCODING) || length().is_none_or(|length: u64| length > size))
         {
             return Err(Denied::Forbidden(format!(
                 "the ticket is for a Content-Length of {size} bytes"
             )));
         }
-        let shown = match (&ticket, text, subject) {
-            (Some(ticket), ..) => format!("ticket {}", ticket.shared),
-            (_, Some(text), _) if text.starts_with(TOKEN_PREFIX) => return Err(Denied::Unknown),
-            (_, Some(text), _) => format!("legacy {text}"),
-            (_, _, Some(subject)) => format!("{subject:?}"),
-            (None, None, None) => return Err(Denied::Unknown),
-        };
-        let digest = *blake3::hash(format!("{} {shown}", operation.as_str()).as_bytes()).as_bytes();
+        let digest = *blake3::hash(format!("{} {}", operation.as_str(), ticket.shared).as_bytes()).as_bytes();
         let known = self
             .permitted
             .lock()
@@ -128,8 +121,7 @@ impl Gate {
             .filter(|(at, _)| at.elapsed() < MAX_AGE)
             .cloned();
         if let Some((_, key)) = known {
-            let is_valid =
-                ticket.is_none_or(|ticket| self.tickets.is_for(&ticket, &key, &self.node.id(), chunk));
+            let is_valid = self.tickets.is_for(&ticket, &key, &self.node.id(), chunk);
             return if is_valid { Ok(()) } else { Err(Denied::Invalid) };
         }
         // Clients that were known before are not affected by a guesser at their address.
@@ -141,18 +133,16 @@ impl Gate {
         if address.is_some_and(|address| self.failures.are_too_many(address)) {
             return Err(Denied::TooManyFailures);
         }
-        let answer = self.ask((text, subject), operation, chunk, false).await;
+        let answer = self.ask(text, operation, chunk, false).await;
         if let (Err(Denied::Invalid), Some(address)) = (&answer, address) {
             self.failures.note(address);
         }
-        let answer = answer?;
-        if answer.is_for_all_chunks || ticket.is_some() || !answer.checks_chunks {
-            let mut permitted = self.permitted.lock();
-            if permitted.len() >= MAX_ANSWERS {
-                permitted.clear();
-            }
-            permitted.insert(digest, (Instant::now(), answer.public_key));
+        let key = answer?.public_key;
+        let mut permitted = self.permitted.lock();
+        if permitted.len() >= MAX_ANSWERS {
+            permitted.clear();
         }
+        permitted.insert(digest, (Instant::now(), key));
         Ok(())
     }
 
@@ -160,7 +150,7 @@ impl Gate {
     pub(super) async fn receipt(&self, headers: &HeaderMap, chunk: &str) -> Result<String, Denied> {
         let ticket = ticket_in(headers).ok_or(Denied::Unknown)?;
         Ok(self
-            .ask((Some(ticket), None), ChunkOperation::Write, chunk, true)
+            .ask(ticket, ChunkOperation::Write, chunk, true)
             .await?
             .receipt)
     }
@@ -168,21 +158,17 @@ impl Gate {
     /// Returns the answer of a coordinator, if that permits the request.
     async fn ask(
         &self,
-        (ticket, subject): (Option<&str>, Option<&Subject>),
+        ticket: &str,
         operation: ChunkOperation,
         chunk: &str,
         wants_receipt: bool,
     ) -> Result<wire::CheckTicketResponse, Denied> {
         let question = wire::CheckTicketRequest {
-            ticket: ticket.unwrap_or_default().to_owned(),
+            ticket: ticket.to_owned(),
             node_id: self.node.id(),
             chunk_id: chunk.to_owned(),
             operation: operation.as_str().to_owned(),
-            certificate: subject.cloned().map(
-                |Subject {
-                     name, roles, serial, ..
-                 }| wire::ClientCertificate { name, roles, serial },
-            ),
+            certificate: None,
             wants_receipt,
         };
         let links = self.node.links();
@@ -193,16 +179,13 @@ impl Gate {
             tracing::warn!(error = error.message(), "Cannot check a ticket");
             Denied::Unavailable
         })?;
-        // An older coordinator knows neither certificates nor operations.
-        let is_enough = answer.checks_chunks
-            || operation == ChunkOperation::Read
-            || operation == ChunkOperation::Write && answer.may_write;
-        match subject.filter(|_| !answer.checks_chunks) {
-            Some(subject) => require(subject, permission_for(operation)).map(|()| answer),
-            None if answer.is_forbidden => Err(Denied::Forbidden(answer.message)),
-            None if !answer.success => Err(Denied::Invalid),
-            None if is_enough => Ok(answer),
-            None => Err(forbidden()),
+        if answer.is_forbidden {
+            return Err(Denied::Forbidden(answer.message));
+        }
+        if answer.success {
+            Ok(answer)
+        } else {
+            Err(Denied::Invalid)
         }
     }
 }
@@ -216,14 +199,6 @@ pub(super) fn ticket_in(headers: &HeaderMap) -> Option<&str> {
     )
 }
 
-const fn permission_for(operation: ChunkOperation) -> Permission {
-    match operation {
-        ChunkOperation::Read => Permission::ReadAll,
-        ChunkOperation::Write => Permission::RegisterFiles,
-        ChunkOperation::Delete => Permission::Operate,
-    }
-}
-
 /// Checks that a certificate has a permission without prefixes.
 fn require(subject: &Subject, permission: Permission) -> Result<(), Denied> {
     let mut grants = subject
@@ -231,9 +206,10 @@ fn require(subject: &Subject, permission: Permission) -> Result<(), Denied> {
         .iter()
         .filter_map(|role| Grant::in_certificate(role));
     let is_permitted = grants.any(|grant| grant.prefixes.is_empty() && grant.extent(permission).is_some());
-    if is_permitted { Ok(()) } else { Err(forbidden()) }
-}
-
-fn forbidden() -> Denied {
-    Denied::Forbidden("this client has no permission for it".to_owned())
+    if !is_permitted {
+        return Err(Denied::Forbidden(
+            "this client has no permission for it".to_owned(),
+        ));
+    }
+    Ok(())
 }

@@ -162,11 +162,8 @@ impl Simulation {
                 [&user["name"], &created["token"]].map(|text| text.as_str().unwrap().to_owned());
             self.network.tokens.lock().insert(host, token);
         }
-        self.with_stopped_cluster(|world| {
-            world.cluster.auth = AuthMode::Enforce;
-            world.cluster.policy.legacy_node_access = false;
-        })
-        .await;
+        self.with_stopped_cluster(|world| world.cluster.auth = AuthMode::Enforce)
+            .await;
     }
 
     fn add_empty(&mut self, origin: Kind) -> usize {

@@ -27,13 +27,10 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
 pub(in crate::rest) async fn status(State(state): State<RestState>) -> ApiResult<ClusterStatus> {
     let behind = state.service.directory.nodes_behind().await;
     let status = Ok::<_, ApiError>(state.service.cluster.cluster_status().await);
-    respond(status, |status| {
-        let is_legacy = state.gate.is_enforced() && state.service.access.allows_legacy_access();
-        ClusterStatus {
-            auth_is_off: state.gate.is_off(),
-            listed_replicas: state.service.directory.listed_replicas(),
-            ..dto::cluster_status(status, state.open_addresses.to_vec(), is_legacy, behind)
-        }
+    respond(status, |status| ClusterStatus {
+        auth_is_off: state.gate.is_off(),
+        listed_replicas: state.service.directory.listed_replicas(),
+        ..dto::cluster_status(status, state.open_addresses.to_vec(), behind)
     })
 }
 

@@ -142,24 +142,21 @@ fn status_of_the_engine_leads_to_exactly_these_problems() {
         let facts = ReplicaFacts {
             status: &status,
             open_addresses: &[],
-            has_legacy_node_access: false,
         };
         assert_eq!(describe(&facts), expected);
     }
 }
 
 #[test]
-fn open_and_legacy_access_are_notices_with_short_lists() {
+fn open_access_is_a_notice_with_a_short_list() {
     let long = "é".repeat(41);
     let facts = ReplicaFacts {
         status: &status(|_| {}),
         open_addresses: &["z:1", &long, "a:1", "b:1", "c:1"].map(str::to_owned),
-        has_legacy_node_access: true,
     };
     let shortened = "é".repeat(40);
     let open = format!(
         "notice open_access: Open access | Everybody who reaches z:1, {shortened}…, a:1 and 2 more can change data. Turn on TLS and permissions."
     );
-    let legacy = "notice legacy_node_access: Legacy access to storage nodes | A node can use the tickets of older clients at other nodes. Upgrade all, then turn off auth.legacy_node_access.";
-    assert_eq!(describe(&facts), [open.as_str(), legacy]);
+    assert_eq!(describe(&facts), [open]);
 }

@@ -26,7 +26,6 @@ impl ReplicaProblem {
                 short_list(names)
             ),
             Self::OpenAccess(_) => "Open access".to_owned(),
-            Self::LegacyNodeAccess => "Legacy access to storage nodes".to_owned(),
             Self::OldDataVersion { version, .. } => format!("Data version {} is not the newest", version.0),
             Self::SettingsDiffer(names) => format!("Different data settings: {}", short_list(names)),
         }
@@ -60,10 +59,6 @@ impl ReplicaProblem {
                 return format!(
                     "Everybody who reaches {addresses} can change data. Turn on TLS and permissions."
                 );
-            }
-            Self::LegacyNodeAccess => {
-                "A node can use the tickets of older clients at other nodes. Upgrade all, then turn off \
-                 auth.legacy_node_access."
             }
             Self::SettingsDiffer(_) => "Changed settings take effect once all replicas have them.",
         };
