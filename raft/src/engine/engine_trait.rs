@@ -8,12 +8,12 @@ use futures::StreamExt;
 use futures::channel::oneshot;
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::command::ExpireNodes;
+use zephyrfs_core::copies::Sieve;
 use zephyrfs_core::engine::{
     At, ChunkScan, ClusterChange, ClusterError, Consistency, Engine, EngineError, EngineStatus, Events,
     EventsError, Freshness, KnownNode, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
 };
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::repair::Sieve;
 use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};

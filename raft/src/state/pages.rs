@@ -2,9 +2,9 @@
 
 use std::ops::Bound;
 
+use zephyrfs_core::copies::Sieve;
 use zephyrfs_core::engine::{ChunkScan, Page, ScanCursor, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::repair::Sieve;
 use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 

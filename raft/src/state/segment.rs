@@ -6,8 +6,8 @@ use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
 use zephyrfs_core::EncodedRows;
+use zephyrfs_core::copies::Sieve;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, PackedId, Stage};
-use zephyrfs_core::repair::Sieve;
 use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form, PackedChunk, PackedCopy};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 

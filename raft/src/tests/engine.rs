@@ -6,11 +6,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use tempfile::TempDir;
 use zephyrfs_core::command::{LocationChange, UnregisterNode, UpdateChunkLocations};
+use zephyrfs_core::copies::Sieve;
 use zephyrfs_core::engine::{Consistency, Engine, EngineError, Freshness};
 use zephyrfs_core::event::Change;
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::placement::{Candidate, Topology};
-use zephyrfs_core::repair::Sieve;
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response};
 

@@ -7,9 +7,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::NodeMap;
+use crate::copies::NodeLiveness;
 use crate::engine::Member;
 use crate::id::NodeId;
-use crate::repair::NodeLiveness;
 use crate::row::capability::JOINED;
 use crate::row::{Announcement, Knowledge};
 use crate::units::{Millis, Timestamp};

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::copies::Sieve;
 use crate::dump::EncodedRows;
 use crate::encoding::Version;
 use crate::envelope::Proposal;
 use crate::event::EventGroup;
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
-use crate::repair::Sieve;
 use crate::response::Response;
 use crate::row::{ChunkRow, FileRow, HeartbeatRow, NodeRow, TaskRow, TokenRow};
 use crate::totals::Totals;

@@ -10,11 +10,14 @@
 //! Internal: any release may change this crate.
 
 pub mod command;
+pub mod copies;
 pub mod directory;
+pub mod drains;
 pub mod encoding;
 pub mod engine;
 pub mod envelope;
 pub mod event;
+pub mod evidence;
 pub mod health;
 pub mod id;
 pub mod model;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::NodeMap;
-use crate::repair::NodeLiveness;
+use crate::copies::NodeLiveness;
 use crate::row::capability::{HOST, REGION, ZONE};
 use crate::row::{KeptBackup, NodeRow};
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -122,7 +122,7 @@ fn zone_of(node: &NodeRow) -> [Option<&String>; 2] {
 #[cfg(test)]
 mod tests {
     use super::{Schedule, holders};
-    use crate::repair::NodeLookup as _;
+    use crate::copies::NodeLookup as _;
     use crate::row::KeptBackup;
     use crate::row::capability::{FOLLOWS, ZONE};
     use crate::test_nodes::{NOW, TestNode, node_map, store};

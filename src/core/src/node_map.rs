@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use crate::copies::{NodeLiveness, NodeLookup, Sieve, Successors};
 use crate::engine::NodeWithHeartbeat;
+use crate::evidence::Witnesses;
 use crate::id::{NodeId, NodePositions};
 use crate::placement::{Candidate, Exclusion, Topology};
-use crate::repair::{Brake, BrakePolicy, NodeLiveness, NodeLookup, Sieve, Successors, Witnesses, brake};
+use crate::repair::{Brake, BrakePolicy, brake};
 use crate::row::{ClusterRow, HeartbeatRow, NodeRow, Usage};
 use crate::sites::Sites;
 use crate::units::{ByteSize, Millis, Timestamp};

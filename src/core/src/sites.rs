@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use crate::NodeMap;
+use crate::copies::{NodeLiveness, NodeLookup as _};
 use crate::id::NodeId;
-use crate::repair::{NodeLiveness, NodeLookup as _};
 use crate::row::route::{Check, Route, Site};
 use crate::row::{Cause, NodeRow};
 

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use prometheus::Result;
+use zephyrfs_core::copies::Condition;
 use zephyrfs_core::health::{Diagnosis, ProblemKind};
-use zephyrfs_core::repair::{Condition, TaskClass};
+use zephyrfs_core::repair::TaskClass;
 use zephyrfs_service::{CutOff, PassReport, RepairReport, Service};
 
 use super::declare::Scrape;

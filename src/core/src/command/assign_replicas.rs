@@ -8,10 +8,10 @@ use super::copies::{
     COUNTED_STATES, NewTask, counts_towards_target, is_readable, strength_in, strength_towards_target,
 };
 use crate::context::Context;
+use crate::copies::Layout;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId};
 use crate::placement::steady_copies;
-use crate::repair::Layout;
 use crate::response::Response;
 use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeRow, Shard, TaskReason};
 use crate::units::Millis;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use super::PAGE;
 use crate::context::Context;
+use crate::copies::drains_verifiable_copy;
 use crate::effects::Mutation;
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
-use crate::repair::drains_verifiable_copy;
 use crate::row::{
     ChunkCopy, ChunkRow, CopyState, DiskEvidence, FileRow, NodeRow, TaskKind, TaskReason, TaskRow,
 };

@@ -175,7 +175,7 @@ pub enum Command {
     RecordKnowledge(RecordKnowledge),
     /// Deletes a remembered request.
     #[cfg(test)]
-    #[serde(rename = "ForgetRequest@17")]
+    #[serde(rename = "ForgetRequest@18")]
     ForgetRequest(ForgetRequest),
 }
 

@@ -411,9 +411,9 @@ mod tests {
     use super::{HeldChunk, RecordInventory};
     use crate::command::LocationChange::{Add, Remove};
     use crate::command::{Command, FinishDrains, RegisterNode, UpdateCluster};
+    use crate::drains::{Hold, hold};
     use crate::id::ContentHash;
     use crate::rejection::Rejection;
-    use crate::repair::{Hold, hold};
     use crate::response::Response;
     use crate::row::CopyState::{self, Assigned, Stored};
     use crate::row::TaskKind;

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::copies::{NewTask, has_counterpart};
 use crate::context::Context;
+use crate::copies::addresses_to_test;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
-use crate::repair::addresses_to_test;
 use crate::response::Response;
 use crate::row::{
     Cause, ChunkCopy, ChunkRow, CopyState, Form, NodeRow, Reach, Shard, Sighting, TaskKind, TaskReason,

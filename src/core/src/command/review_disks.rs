@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
+use crate::copies::is_listed_loss;
 use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
-use crate::repair::is_listed_loss;
 use crate::response::Response;
 use crate::row::{DiskEvidence, DiskFault, DiskState, NodeRow};
 use crate::units::Timestamp;

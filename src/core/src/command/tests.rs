@@ -5,8 +5,9 @@ use super::{
     RegisterNode, ReportOrder, ReviewDisks, RevokeDeletions, TaskRef, UpdateCluster, Verification,
     VerificationPlan,
 };
+use crate::copies::Condition;
+use crate::drains::{Hold, hold};
 use crate::id::NodeId;
-use crate::repair::{Condition, Hold, hold};
 use crate::row::CopyState::{self, Deleting, Missing, Stored};
 use crate::row::capability::{CHUNKS_HTTP, DISK_FAULT, INCARNATION, VERIFIES};
 use crate::row::{DiskFault, Form, TaskReason};

@@ -36,10 +36,10 @@ impl Version {
     pub const SHARDS: Self = Self(16);
 
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(16);
+    pub const NEWEST: Self = Self(17);
     /// The next version, which only tests support.
     #[cfg(test)]
-    pub const NEXT_IN_TESTS: Self = Self(17);
+    pub const NEXT_IN_TESTS: Self = Self(18);
 
     /// The newest version that the code can represent. Programs write and accept it only if they are started with it.
     #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Problems that arise when the replicas change, or the cluster is recovered.
 
 use super::{Details, Facts, Problem, ProblemKind};
-use crate::repair::NodeLookup as _;
+use crate::copies::NodeLookup as _;
 
 pub(super) fn problems(facts: &Facts<'_>) -> Vec<Problem> {
     let directory = facts.directory;

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use super::{Details, Facts, Grade, Problem, ProblemKind};
 use crate::NodeMap;
+use crate::copies::{Condition, NodeLookup as _};
 use crate::id::NodeId;
 use crate::placement::Spread;
-use crate::repair::{ChunkCounts, Condition, NodeLookup as _};
+use crate::repair::ChunkCounts;
 
 /// Can every file be read?
 #[derive(Debug, Clone, PartialEq, Eq)]

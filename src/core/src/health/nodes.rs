@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use super::{Details, ExpiringCertificate, Facts, Problem, ProblemKind};
 use crate::NodeMap;
+use crate::copies::{NodeLiveness, NodeLookup as _};
+use crate::evidence::BrokenLink;
 use crate::id::NodeId;
 use crate::placement::Purpose;
-use crate::repair::{BrokenLink, NodeLiveness, NodeLookup as _};
 use crate::row::capability::CERTIFICATE_EXPIRY;
 use crate::row::{DiskEvidence, HeartbeatRow, NodeRow, NodeStatus, ObservedState, Traffic};
 use crate::units::{ByteSize, Millis, Timestamp};

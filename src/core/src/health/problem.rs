@@ -2,8 +2,8 @@
 
 use super::Space;
 use crate::directory::NodeBehind;
+use crate::evidence::BrokenLink;
 use crate::id::NodeId;
-use crate::repair::BrokenLink;
 
 /// Urgency of a problem, the highest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Details, Facts, Grade, Problem, ProblemKind};
 use crate::NodeMap;
 use crate::command::PromoteFile;
+use crate::copies::{NodeLiveness, NodeLookup as _};
 use crate::id::NodeId;
 use crate::placement::{Exclusion, Purpose, Room};
-use crate::repair::{NodeLiveness, NodeLookup as _};
 use crate::units::ByteSize;
 
 /// Can new files be stored?

@@ -1,6 +1,6 @@
 //! Determines which copies a chunk lacks.
 
-use super::{NodeLookup, Reason, Standing, strength_by};
+use crate::copies::{NodeLookup, Reason, Standing, strength_by};
 use crate::id::NodeId;
 use crate::placement::PRESENT_COPIES;
 use crate::row::{ChunkCopy, ChunkRow, CopyState, DesiredState, NodeRow, NodeStatus, TaskReason};
@@ -141,16 +141,6 @@ pub fn assess(
     }
     health.lacking_since = lacking_since(chunk, policy.wanted, chunk.strength_on(&health.available), lost);
     health
-}
-
-/// Returns true if a draining node has a copy that others can verify. Only such copies can replace it.
-pub(crate) fn drains_verifiable_copy(chunk: &ChunkRow, nodes: &impl NodeLookup) -> bool {
-    let holders = chunk
-        .nodes_in(CopyState::Stored)
-        .chain(chunk.nodes_in(CopyState::Missing));
-    holders
-        .filter_map(|id| nodes.node(id))
-        .any(|node| node.drain().is_some() && node.kind().can_be_verified())
 }
 
 /// Returns the time since when a node cannot be read.

@@ -12,10 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    ChunkCounts, ChunkSummary, Finding, HealthCounts, Imbalance, NodeLookup, RepairMemory, Standing,
-    TaskClass, Workload, awaits_upload, can_take_shards, has_lost_disk,
+    ChunkCounts, ChunkSummary, Finding, HealthCounts, Imbalance, RepairMemory, TaskClass, Workload,
+    awaits_upload, can_take_shards, has_lost_disk,
 };
 use crate::NodeMap;
+use crate::copies::{NodeLookup, Standing};
 use crate::engine::ScanCursor;
 use crate::event::{Change, ChunkChanged, TaskChanged};
 use crate::id::{ChunkId, NodeId};

@@ -5,12 +5,18 @@
 //! So repair stops until they return or an operator writes them off. The decision depends on stored rows only, so all
 //! replicas and every new leader reach the same one.
 
+mod absence;
+#[cfg(test)]
+mod reference;
+mod sweep;
+
 use std::collections::BTreeSet;
 
-use super::{NodeLiveness, OutageSweep, Successors};
+use crate::copies::{NodeLiveness, Successors};
 use crate::id::NodeId;
 use crate::row::NodeStatus;
 use crate::units::{Millis, Timestamp};
+use sweep::OutageSweep;
 
 /// Minimum number of nodes in a mass failure. A single silent node never triggers the brake.
 const MIN_SILENT_NODES: usize = 2;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Condition, TaskClass};
+use super::TaskClass;
+use crate::copies::Condition;
 use crate::placement::Spread;
 use crate::units::{ByteSize, Timestamp};
 

@@ -1,7 +1,8 @@
 //! Selects copies of unreferenced chunks to delete. The command checks its own conditions again.
 
-use super::{NodeLookup, OpenTasks};
+use super::OpenTasks;
 use crate::command::DeleteCopies;
+use crate::copies::NodeLookup;
 use crate::id::{ChunkId, NodeId};
 use crate::row::{ChunkRow, ClusterRow, CopyState, DesiredState, NodeRow};
 use crate::units::{Millis, Timestamp};

@@ -9,7 +9,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::num::NonZeroU64;
 
 use super::chunk_counts::adjust;
-use super::{ChunkCounts, ChunkSummary, Condition, TaskClass};
+use super::{ChunkCounts, ChunkSummary, TaskClass};
+use crate::copies::Condition;
 use crate::id::{ChunkId, FileId, Stage};
 use crate::placement::Spread;
 use crate::units::Timestamp;

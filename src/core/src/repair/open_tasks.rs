@@ -5,9 +5,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use super::{NodeLookup, TaskClass, TaskLimits, Workload, strength_by};
+use super::{TaskClass, TaskLimits, Workload};
 use crate::NodeMap;
 use crate::command::{TaskRef, UNREGISTERED_TASK_LIFETIME};
+use crate::copies::{NodeLookup, strength_by};
 use crate::engine::TaskKey;
 use crate::id::{NodeId, TaskId};
 use crate::row::{ChunkRow, DesiredState, NodeRow, TaskKind, TaskReason, TaskRow};

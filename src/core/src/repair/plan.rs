@@ -13,10 +13,11 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use super::{
-    ChunkHealth, ChunkSummary, CodingRules, Condition, Imbalance, Layout, NodeLookup, Reason, RepairMemory,
-    RepairPolicy, Standing, TaskClass, Workload, assess, drains_verifiable_copy, readable_on,
+    ChunkHealth, ChunkSummary, CodingRules, Imbalance, RepairMemory, RepairPolicy, TaskClass, Workload,
+    assess,
 };
 use crate::command::{CopyPlan, TrimPlan, VerificationPlan};
+use crate::copies::{Condition, Layout, NodeLookup, Reason, Standing, drains_verifiable_copy, readable_on};
 use crate::id::{ChunkId, NodeId, Stage, digest};
 use crate::placement::{self, Topology};
 use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeRow, TaskReason};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::Condition;
 use crate::NodeMap;
+use crate::copies::Condition;
 use crate::engine::{ChunkScan, ScanCursor};
 use crate::id::NodeId;
 use crate::row::{CopyState, NodeStatus};

@@ -1,7 +1,7 @@
 //! Networks of homes, and what follows for their nodes.
 
 use super::{Exposure, Site};
-use crate::repair::address_sharers;
+use crate::evidence::address_sharers;
 use crate::row::{Reach, Sighting};
 use crate::test_nodes::{TestNode, node_map, store, volunteer};
 

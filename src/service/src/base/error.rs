@@ -3,8 +3,8 @@
 //! `api::error` maps them to gRPC and HTTP statuses in one table.
 
 use zephyrfs_core::Rejection;
+use zephyrfs_core::drains::Shortfall;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::Shortfall;
 use zephyrfs_core::units::{AppliedIndex, ByteSize};
 
 /// An invalid value in a request.

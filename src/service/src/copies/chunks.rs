@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use zephyrfs_core::command::{LocationChange, PAGE, UpdateChunkLocations};
+use zephyrfs_core::copies::NodeLiveness;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, NodeId, Stage};
 use zephyrfs_core::placement::{Purpose, explain};
-use zephyrfs_core::repair::NodeLiveness;
 use zephyrfs_core::row::{ChunkRow, CopyState, NodeStatus};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};

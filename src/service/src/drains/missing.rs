@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use zephyrfs_core::drains::is_missing_copy;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::repair::is_missing_copy;
 use zephyrfs_core::row::{Drain, NodeRow, Usage};
 use zephyrfs_runtime::clock;
 

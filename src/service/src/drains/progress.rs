@@ -2,10 +2,12 @@
 
 use std::time::Instant;
 
+use zephyrfs_core::copies::NodeLookup as _;
+use zephyrfs_core::drains::{DrainProgress, check_room, is_missing_copy, progress};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{DrainProgress, NodeLookup as _, assess, check_room, is_missing_copy, progress};
+use zephyrfs_core::repair::assess;
 use zephyrfs_core::row::{AfterDrain, ChunkRow, CopyState, DesiredState, Drain, NodeRow, NodeStatus, Usage};
 use zephyrfs_core::units::{AppliedIndex, ByteSize};
 use zephyrfs_core::{NodeMap, ReadSet, Rejection, View};

@@ -4,10 +4,10 @@ use std::fmt;
 
 use tracing::info;
 use zephyrfs_core::command::{NodeStateChange, SetNodeState};
+use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::Candidate;
-use zephyrfs_core::repair::NodeLookup as _;
 use zephyrfs_core::row::capability::CHUNKS_HTTP;
 use zephyrfs_core::row::{AfterDrain, NodeStatus, Usage};
 use zephyrfs_core::{Command, NodeMap, Response};

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use zephyrfs_core::copies::NodeLookup;
+use zephyrfs_core::drains::{Outage, UNLISTED_SINCE_RESTORE, blind_spot, explains_report};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
-use zephyrfs_core::repair::{NodeLookup, Outage, UNLISTED_SINCE_RESTORE, blind_spot, explains_report};
 use zephyrfs_core::row::capability::ZONE;
 use zephyrfs_core::{NodeMap, Rejection};
 use zephyrfs_runtime::clock;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use zephyrfs_core::command::{PAGE, PromoteFile, confirmed_copies};
+use zephyrfs_core::copies::Condition;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{FileId, Stage};
-use zephyrfs_core::repair::Condition;
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Fate, FileChunk, FileKind, FileRow};
 use zephyrfs_core::units::Timestamp;

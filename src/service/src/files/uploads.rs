@@ -5,10 +5,10 @@ use std::mem::take;
 use std::time::{Duration, Instant};
 
 use zephyrfs_core::command::{Author, BeginUpload, DiscardFiles, PromoteFile, RegisterFile};
+use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
-use zephyrfs_core::repair::NodeLookup as _;
 use zephyrfs_core::row::{Attributes, FileKind, Metadata, Publicity};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets, View};

@@ -1,8 +1,8 @@
 //! Health of single files.
 
+use zephyrfs_core::copies::{Condition, readable_on};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, FileId};
-use zephyrfs_core::repair::{Condition, readable_on};
 use zephyrfs_core::row::{ChunkRow, FileRow};
 use zephyrfs_core::{NodeMap, ReadSet, View};
 

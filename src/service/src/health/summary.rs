@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use zephyrfs_core::NodeMap;
+use zephyrfs_core::copies::Condition;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::health::{Answers, Diagnosis, Problem};
 use zephyrfs_core::placement::usable_capacity;
-use zephyrfs_core::repair::{Brake, Condition};
+use zephyrfs_core::repair::Brake;
 use zephyrfs_core::row::RepairControl;
 use zephyrfs_core::units::{ByteSize, Millis};
 

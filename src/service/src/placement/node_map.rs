@@ -9,9 +9,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Mutex;
+use zephyrfs_core::copies::NodeLiveness;
 use zephyrfs_core::engine::{EngineError, Freshness};
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::repair::{BrakePolicy, NodeLiveness};
+use zephyrfs_core::repair::BrakePolicy;
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Engine, NodeMap, NodeMapInput, ReadSet};
 use zephyrfs_runtime::{clock, panics};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use zephyrfs_core::NodeMap;
+use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::repair::NodeLookup as _;
 use zephyrfs_core::units::ByteSize;
 
 use super::node_map::CachedNodes;

@@ -3,11 +3,10 @@
 use std::time::Instant;
 
 use zephyrfs_core::command::{AssignVerifications, PAGE, ReviewDisks, VerificationPlan};
+use zephyrfs_core::copies::{NodeLiveness, NodeLookup as _};
 use zephyrfs_core::engine::ScanCursor;
+use zephyrfs_core::evidence::{AuditRound, AuditSchedule, MAX_AUDITS, Pardon, ReadBacks, matches_usage};
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::repair::{
-    AuditRound, AuditSchedule, MAX_AUDITS, NodeLiveness, NodeLookup as _, Pardon, ReadBacks, matches_usage,
-};
 use zephyrfs_core::row::NodeRow;
 use zephyrfs_core::{Command, NodeMap, ReadSet};
 use zephyrfs_runtime::clock;

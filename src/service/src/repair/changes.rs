@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use zephyrfs_core::NodeMap;
 use zephyrfs_core::engine::{Events, EventsError};
-use zephyrfs_core::repair::{Backlog, Forecast, ReadBacks, RepairMemory};
+use zephyrfs_core::evidence::ReadBacks;
+use zephyrfs_core::repair::{Backlog, Forecast, RepairMemory};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_runtime::clock;
 

@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zephyrfs_core::command::{AssignReplicas, ForgetReplicas, PAGE, TrimCopies};
+use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::engine::ChunkScan;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{
-    NodeLookup as _, PassReason, Queue, ROUND_TIME, RepairMemory, RepairPlan, RepairRound, RoundStart,
-    ScanReason, TaskClass, WorkSource, Workload, plan,
+    PassReason, Queue, ROUND_TIME, RepairMemory, RepairPlan, RepairRound, RoundStart, ScanReason, TaskClass,
+    WorkSource, Workload, plan,
 };
 use zephyrfs_core::row::{ChunkRow, CopyState, NodeRow};
 use zephyrfs_core::units::{Millis, Timestamp};

@@ -5,9 +5,10 @@ use std::fmt;
 use std::time::Instant;
 
 use zephyrfs_core::command::{PAGE, UpdateCluster, WriteOffNodes};
+use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::repair::{Brake, NodeLookup as _, TaskClass};
+use zephyrfs_core::repair::{Brake, TaskClass};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, Response};
 

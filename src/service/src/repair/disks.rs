@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zephyrfs_core::command::{PAGE, RecordInventory, ReviewDisks};
+use zephyrfs_core::copies::NodeLookup;
+use zephyrfs_core::evidence::{CopyCount, DiskDoubt, DiskNews};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{CopyCount, DiskDoubt, DiskNews, NodeLookup, has_lost_disk};
+use zephyrfs_core::repair::has_lost_disk;
 use zephyrfs_core::row::{DiskEvidence, DiskState, TaskKind};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, NodeMap, ReadSet, Response};

@@ -2,11 +2,9 @@
 
 use std::time::Instant;
 
+use zephyrfs_core::copies::{NodeLiveness, NodeLookup, earlier_ids};
+use zephyrfs_core::drains::{ChunkClaim, DrainCheck, Obstacle, Outage, hidden_copies, repair_obstacle};
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::repair::{
-    ChunkClaim, DrainCheck, NodeLiveness, NodeLookup, Obstacle, Outage, earlier_ids, hidden_copies,
-    repair_obstacle,
-};
 use zephyrfs_core::row::ChunkRow;
 use zephyrfs_core::{NodeMap, ReadSet};
 

@@ -1,8 +1,8 @@
 //! Completion of a drain once the node is empty.
 
 use zephyrfs_core::command::{FinishDrains, PAGE, ReviewDisks};
+use zephyrfs_core::drains::Obstacle;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::repair::Obstacle;
 use zephyrfs_core::row::AfterDrain;
 use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
 

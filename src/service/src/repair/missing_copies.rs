@@ -2,10 +2,11 @@
 
 use std::time::Instant;
 
+use zephyrfs_core::copies::Condition;
 use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::placement::{Purpose, explain};
-use zephyrfs_core::repair::{Brake, ChunkHealth, Condition};
+use zephyrfs_core::repair::{Brake, ChunkHealth};
 use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form, TaskReason};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{NodeMap, ReadSet};

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use zephyrfs_core::Command;
 use zephyrfs_core::command::UpdateCluster;
-use zephyrfs_core::repair::{ChunkCounts, Condition};
+use zephyrfs_core::copies::Condition;
+use zephyrfs_core::repair::ChunkCounts;
 
 use super::{Leader, count_tasks, large};
 

@@ -1,8 +1,9 @@
 use super::{Scene, healthy, in_zone};
+use crate::copies::Condition;
 use crate::health::Grade::{Bad, Good, Limited, Unknown};
 use crate::health::{CanRead, Grade, ProblemKind, Severity};
 use crate::placement::Spread;
-use crate::repair::{ChunkCounts, Condition};
+use crate::repair::ChunkCounts;
 use crate::test_nodes::{TestNode, basic_node, store};
 use crate::units::ByteSize;
 

@@ -9,10 +9,11 @@ mod replicas;
 use std::collections::BTreeSet;
 
 use super::{BackupFacts, Counts, Diagnosis, Facts, HealthSettings, diagnose};
+use crate::copies::Condition;
 use crate::directory::Directory;
 use crate::id::NodeId;
 use crate::placement::{PlacementPolicy, Spread};
-use crate::repair::{ChunkCounts, Condition};
+use crate::repair::ChunkCounts;
 use crate::row::ClusterRow;
 use crate::test_nodes::{NOW, TestNode, node_map, seconds_ago, store};
 use crate::units::Millis;

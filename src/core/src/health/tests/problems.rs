@@ -1,9 +1,10 @@
 use std::collections::BTreeSet;
 
 use super::{Scene, healthy};
+use crate::copies::Condition;
 use crate::directory::ListedReplica;
 use crate::health::{ProblemKind, is_nearly_full};
-use crate::repair::{Condition, PendingWork, TaskClass};
+use crate::repair::{PendingWork, TaskClass};
 use crate::row::{Announcement, DiskEvidence};
 use crate::test_nodes::{NOW, TestNode, basic_node, seconds_ago, store, volunteer};
 use crate::units::ByteSize;

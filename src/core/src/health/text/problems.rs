@@ -5,8 +5,8 @@ use std::fmt;
 use super::answers::{LEADER_DISK_FULL, describe_space};
 use super::{counted, first_names};
 use crate::directory::NodeBehind;
+use crate::evidence::BrokenLink;
 use crate::health::{Details, ExpiringCertificate, Problem, ProblemKind};
-use crate::repair::BrokenLink;
 
 impl Problem {
     /// Returns the description in one line.

@@ -3,10 +3,11 @@ use std::time::Duration;
 
 use super::queues::CAPACITY;
 use super::{Backlog, BacklogSettings, PassReason, Queue, RoundStart, ScanReason, WorkSource};
+use crate::copies::Condition;
 use crate::engine::ScanCursor;
 use crate::event::{Change, ChunkChanged, TaskChanged};
 use crate::id::{ChunkId, TaskId};
-use crate::repair::{ChunkSummary, Condition, Finding, RepairMemory, TaskClass, Workload};
+use crate::repair::{ChunkSummary, Finding, RepairMemory, TaskClass, Workload};
 use crate::row::CopyState::{Assigned, Stored};
 use crate::row::{DiskEvidence, TaskKind};
 use crate::test_nodes::{NOW, TestNode, chunk, four_stores, node_map, seconds_ago, store};

@@ -9,8 +9,9 @@ use std::ops::ControlFlow;
 
 use super::targets::terms_of;
 use super::{ChunkToCopy, Piece, Planner, RepairRound};
+use crate::copies::{Layout, NodeLookup};
 use crate::id::{ChunkId, NodeId};
-use crate::repair::{ChunkHealth, CodingObstacle, Layout, NodeLookup, TaskClass, can_take_shards};
+use crate::repair::{ChunkHealth, CodingObstacle, TaskClass, can_take_shards};
 use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, TaskReason};
 
 /// `Continue` if the chunk is planned like any with whole copies; otherwise the further copies that it needs.

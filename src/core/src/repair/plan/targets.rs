@@ -2,9 +2,10 @@
 
 use super::{ChunkToCopy, Piece, Planner, RepairRound};
 use crate::command::CopyPlan;
+use crate::copies::{NodeLookup, Standing, strength_by};
 use crate::id::{ChunkId, NodeId};
 use crate::placement::{CopyRequest, Purpose};
-use crate::repair::{NodeLookup, Standing, TaskClass, Workload, can_take_shards, strength_by};
+use crate::repair::{TaskClass, Workload, can_take_shards};
 use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeRow, TaskKind, TaskReason, Terms};
 use crate::units::{ByteSize, Timestamp};
 

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::{RepairPlan, RepairRound, plan};
+use crate::copies::NodeLookup as _;
+use crate::drains::Outage;
 use crate::id::{ChunkId, NodeId};
 use crate::placement::PlacementPolicy;
-use crate::repair::{Imbalance, NodeLookup as _, Outage, RepairMemory, RepairPolicy, TaskLimits, Workload};
+use crate::repair::{Imbalance, RepairMemory, RepairPolicy, TaskLimits, Workload};
 use crate::row::CopyState::Stored;
 use crate::row::{ChunkRow, DesiredState, TaskReason};
 use crate::test_nodes::{CODING, NOW, TestNode, chunk, four_stores, node_map, store};

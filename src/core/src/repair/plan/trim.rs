@@ -2,9 +2,11 @@
 
 use super::Planner;
 use crate::command::{TrimPlan, VerificationPlan};
+use crate::copies::{Layout, NodeLookup};
+use crate::evidence::{choose_verifier, holders_to_verify};
 use crate::id::{ChunkId, NodeId, digest};
 use crate::placement::steady_copies;
-use crate::repair::{ChunkHealth, Layout, NodeLookup, TaskClass, choose_verifier, holders_to_verify};
+use crate::repair::{ChunkHealth, TaskClass};
 use crate::row::{ChunkRow, TaskKind, TaskReason};
 use crate::units::ByteSize;
 
@@ -205,11 +207,11 @@ mod tests {
     use std::collections::BTreeMap;
 
     use crate::command::LocationChange;
+    use crate::copies::NodeLookup;
     use crate::id::NodeId;
     use crate::placement::{Candidate, PlacementPolicy, Topology};
     use crate::repair::{
-        Imbalance, NodeLookup, RepairMemory, RepairPlan, RepairPolicy, RepairRound, TaskLimits, Workload,
-        plan,
+        Imbalance, RepairMemory, RepairPlan, RepairPolicy, RepairRound, TaskLimits, Workload, plan,
     };
     use crate::row::NodeRow;
     use crate::testing::{NewFile, World, locations};

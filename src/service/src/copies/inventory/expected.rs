@@ -1,7 +1,7 @@
 //! Chunks that a node is expected to report in its inventory.
 
+use zephyrfs_core::evidence::Listed;
 use zephyrfs_core::id::{ChunkId, digest};
-use zephyrfs_core::repair::Listed;
 use zephyrfs_proto::inventory::part_of;
 
 /// Maximum number of chunks in an inventory, and of expected chunks. If a node stores more, the next inventory checks

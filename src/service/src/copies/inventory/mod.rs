@@ -20,8 +20,8 @@ use zephyrfs_core::command::{
     HeldChunk, PAGE, RecordInventory, ReportOrder, ReviewDisks, RevokeDeletions, TaskRef,
 };
 use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::evidence::missing_disk;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::missing_disk;
 use zephyrfs_core::row::{ChunkRow, CopyState, DiskEvidence, TaskKind};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use zephyrfs_core::command::{PAGE, StartDeletions, TaskRef};
+use zephyrfs_core::copies::{NodeLookup, Standing, addresses_to_test, strength_by};
 use zephyrfs_core::engine::{At, Freshness, TaskKey};
+use zephyrfs_core::evidence::{copies_to_verify, holders_to_verify};
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{
-    NodeLookup, Standing, TaskClass, addresses_to_test, copies_to_verify, holders_to_verify, strength_by,
-};
+use zephyrfs_core::repair::TaskClass;
 use zephyrfs_core::row::{
     ChunkRow, ClusterRow, CopyState, DiskEvidence, Form, NodeRow, Shard, TaskKind, TaskReason, TaskRow,
     strength_of,

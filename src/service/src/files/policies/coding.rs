@@ -1,8 +1,9 @@
 //! Checks a policy that asks for shards, and tells its operator what to expect.
 
+use zephyrfs_core::copies::{Layout, NodeLookup as _};
 use zephyrfs_core::id::{FileId, NodeId};
 use zephyrfs_core::placement::Purpose;
-use zephyrfs_core::repair::{CodingObstacle, Layout, NodeLookup as _, can_take_shards};
+use zephyrfs_core::repair::{CodingObstacle, can_take_shards};
 use zephyrfs_core::row::{MAX_CODED_CHUNK, Policies};
 use zephyrfs_core::units::ByteSize;
 

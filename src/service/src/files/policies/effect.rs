@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use zephyrfs_core::copies::Layout;
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{ChunkId, FileId};
-use zephyrfs_core::repair::{CodingRules, Layout};
+use zephyrfs_core::repair::CodingRules;
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{AppliedPolicies, ChunkRow, FileRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};

@@ -2,11 +2,10 @@
 
 use std::time::Instant;
 
+use zephyrfs_core::copies::{Access, Condition, NodeLookup as _, Reason, Standing, readable_on};
 use zephyrfs_core::engine::{At, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
-use zephyrfs_core::repair::{
-    Access, ChunkHealth, Condition, NodeLookup as _, Reason, Standing, TaskClass, assess, readable_on,
-};
+use zephyrfs_core::repair::{ChunkHealth, TaskClass, assess};
 use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, NodeRow, NodeStatus, TaskRow};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 use zephyrfs_core::{NodeMap, ReadSet, Rejection};

@@ -1,8 +1,9 @@
 //! Explanation of how far a chunk is from the layout that its policies ask for.
 
 use zephyrfs_core::NodeMap;
+use zephyrfs_core::copies::Layout;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{CodingObstacle, Layout, assess};
+use zephyrfs_core::repair::{CodingObstacle, assess};
 use zephyrfs_core::row::{ChunkRow, CopyState, Form};
 
 use crate::health::Health;

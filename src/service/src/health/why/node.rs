@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::engine::{At, TaskKey};
 use zephyrfs_core::health::describe_links;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::{Exclusion, Purpose};
-use zephyrfs_core::repair::{NodeLookup as _, TaskClass};
+use zephyrfs_core::repair::TaskClass;
 use zephyrfs_core::row::{
     DesiredState, DiskEvidence, DiskState, NodeRow, NodeStatus, ObservedState, TaskKind, TaskRow, Traffic,
     Usage,

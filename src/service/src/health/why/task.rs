@@ -1,8 +1,9 @@
 //! Explanation of a task's state.
 
+use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::engine::{At, TaskKey};
 use zephyrfs_core::id::TaskId;
-use zephyrfs_core::repair::{NodeLookup as _, assess};
+use zephyrfs_core::repair::assess;
 use zephyrfs_core::row::{ObservedState, TaskKind, TaskRow};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{NodeMap, ReadSet};

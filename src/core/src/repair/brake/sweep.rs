@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{BrakePolicy, NodeLiveness};
+use super::BrakePolicy;
+use crate::copies::NodeLiveness;
 use crate::placement::DomainPath;
 use crate::units::Timestamp;
 

@@ -1,8 +1,8 @@
 use super::{AuditRound, AuditSchedule, MAX_AUDITS, OutdatedNodes, Pardon, matches_usage};
 use crate::command::ReviewDisks;
+use crate::copies::NodeLiveness;
 use crate::encoding::Version;
 use crate::id::NodeId;
-use crate::repair::NodeLiveness;
 use crate::row::CopyState::{Assigned, Missing, Stored};
 use crate::row::{ClusterRow, DiskEvidence, Usage};
 use crate::test_nodes::{

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeLiveness, NodeLookup, Standing};
+use crate::copies::{NodeLiveness, NodeLookup, Standing};
 use crate::id::NodeId;
 use crate::row::{ChunkRow, CopyState, Form, NodeRow, Shard, TaskReason, TaskRow, strength_of};
 
@@ -133,18 +133,6 @@ pub fn address_sharers<'a>(nodes: impl Iterator<Item = NodeLiveness<'a>>) -> BTr
         sharers.extend(group.iter().filter(shares).map(|node| node.id));
     }
     sharers
-}
-
-/// Returns the nodes that an audit asks for a chunk only to test their addresses. A node that no upload reaches has nothing to verify.
-pub fn addresses_to_test<'a>(
-    chunk: &'a ChunkRow,
-    nodes: &'a impl NodeLookup,
-) -> impl Iterator<Item = &'a NodeId> {
-    chunk.nodes_in(CopyState::Assigned).filter(|id| {
-        nodes.node(id).is_some_and(|node| {
-            node.kind().can_be_verified() && node.serves_reads() && node.disk.reach.doubts_address()
-        })
-    })
 }
 
 #[cfg(test)]

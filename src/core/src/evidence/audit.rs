@@ -5,8 +5,9 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeLiveness, NodeLookup, Witnesses, address_sharers, addresses_to_test, choose_verifier};
+use super::{Witnesses, address_sharers, choose_verifier};
 use crate::command::{PAGE, ReviewDisks, VerificationPlan};
+use crate::copies::{NodeLiveness, NodeLookup, addresses_to_test};
 use crate::engine::ScanCursor;
 use crate::id::{ChunkId, NodeId};
 use crate::row::{ChunkRow, ClusterRow, Complaint, CopyState, NodeRow, TaskReason, Usage};

@@ -8,8 +8,9 @@ use proptest::prelude::{Just, Strategy, any};
 use proptest::test_runner::Config;
 use proptest::{prop_assert_eq, prop_oneof, proptest};
 
+use crate::copies::NodeLiveness;
 use crate::id::NodeId;
-use crate::repair::{Brake, BrakePolicy, NodeLiveness, brake};
+use crate::repair::{Brake, BrakePolicy, brake};
 use crate::row::{Contact, DesiredState, NodeRow, ObservedState};
 use crate::units::{ByteSize, Millis, Timestamp};
 

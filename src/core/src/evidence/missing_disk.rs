@@ -49,16 +49,6 @@ pub fn missing_disk(node: &NodeRow, stored: Listed, absent: Listed) -> Option<u6
         .or_else(|| is_rest.then_some(all))
 }
 
-/// Returns true if an inventory showed a loss that is not written off. A number in a heartbeat must not end it without
-/// bringing back the copies that are recorded as missing.
-pub fn is_listed_loss(node: &NodeRow) -> bool {
-    node.kind().verifies()
-        && node
-            .disk
-            .awaited_since()
-            .is_some_and(|since| since <= node.disk.listed_at)
-}
-
 #[cfg(test)]
 mod tests {
     use super::{Listed, missing_disk};

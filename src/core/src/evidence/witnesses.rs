@@ -6,7 +6,7 @@ mod tests;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{NodeLiveness, NodeLookup};
+use crate::copies::{NodeLiveness, NodeLookup};
 use crate::id::NodeId;
 use crate::placement::DomainPath;
 use crate::row::{Cause, Complaint, NodeRow, Reach};

@@ -1,7 +1,7 @@
 use super::{ChunkClaim, DrainCheck, Obstacle, repair_obstacle};
 use crate::NodeMap;
+use crate::drains::Hold;
 use crate::id::NodeId;
-use crate::repair::Hold;
 use crate::row::ClusterRow;
 use crate::row::CopyState::{Assigned, Deleting, Fetching, Missing, Stored};
 use crate::test_nodes::{

@@ -4,8 +4,9 @@
 mod tests;
 mod text;
 
-use super::{HiddenCopies, Hold, NodeLiveness, NodeLookup, Outage, explains_report, hold};
+use super::{HiddenCopies, Hold, Outage, explains_report, hold};
 use crate::NodeMap;
+use crate::copies::{NodeLiveness, NodeLookup};
 use crate::id::{ChunkId, NodeId};
 use crate::row::{ChunkRow, ClusterRow, Drain, HeartbeatRow, ObservedState};
 

@@ -27,7 +27,7 @@ impl Successors {
 
     /// Returns true if another node has registered at the address of a node since its last heartbeat. Other programs all
     /// report the same address, but their nodes run at the same time.
-    pub(super) fn include_one_for(&self, node: &NodeLiveness<'_>) -> bool {
+    pub(crate) fn include_one_for(&self, node: &NodeLiveness<'_>) -> bool {
         let latest = self.0.get(node.row.first_address());
         !node.row.proves_its_id() && latest.is_some_and(|(at, _)| *at > last_sign(node))
     }

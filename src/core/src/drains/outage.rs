@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Hold, NodeLookup, Reason, Standing, hold};
+use super::{Hold, hold};
+use crate::copies::{NodeLookup, Reason, Standing};
 use crate::id::NodeId;
 use crate::row::{ChunkRow, ClusterRow, CopyState, DiskEvidence, NodeRow};
 use crate::units::Timestamp;

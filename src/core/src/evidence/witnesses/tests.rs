@@ -1,5 +1,5 @@
 use crate::NodeMap;
-use crate::repair::NodeLookup as _;
+use crate::copies::NodeLookup as _;
 use crate::test_nodes::{TestNode, four_stores, node_map, store};
 
 const REACHABLE: Option<bool> = None;

@@ -1,7 +1,7 @@
 //! Tells a lost disk from a heartbeat that is older than the copies of its node.
 
-use super::is_listed_loss;
 use crate::Context;
+use crate::copies::is_listed_loss;
 use crate::row::{DiskEvidence, DiskState, HeartbeatRow, NodeRow};
 use crate::units::{Millis, Timestamp};
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{NodeLookup as _, choose_verifier};
+use super::choose_verifier;
 use crate::command::{PAGE, VerificationPlan};
+use crate::copies::NodeLookup as _;
 use crate::id::{ChunkId, NodeId};
 use crate::row::{ChunkRow, CopyState, NodeRow, Reach, TaskReason};
 use crate::{NodeMap, ReadSet, View};

@@ -1,7 +1,7 @@
 //! Progress of a drain, and a check that it can finish.
 
-use super::{NodeLiveness, NodeLookup, strength_by};
 use crate::command::RecordInventory;
+use crate::copies::{NodeLiveness, NodeLookup, strength_by};
 use crate::id::NodeId;
 use crate::placement::{Candidate, Purpose};
 use crate::row::{ChunkRow, ClusterRow, CopyState, DesiredState, DiskEvidence, Drain, NodeRow, Usage};
