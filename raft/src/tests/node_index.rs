@@ -42,6 +42,7 @@ fn put_node(number: u64, disk: DiskState) -> Mutation {
         observed: ObservedState::Active,
         contact: Contact::new(Timestamp::EPOCH),
         disk,
+        ..NodeRow::default()
     };
     Mutation::PutNode(node(number), Box::new(row))
 }

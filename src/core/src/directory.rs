@@ -173,9 +173,9 @@ impl Directory {
             return None;
         }
         let has_joined = row.capabilities.contains_key(JOINED);
-        let knowledge = row.knowledge();
+        let knowledge = row.knowledge.as_deref();
         // Older nodes and those without TLS use exactly the addresses that their operator has given them.
-        let uses_directory = knowledge.as_ref().is_some_and(|known| !known.replicas.is_empty());
+        let uses_directory = knowledge.is_some_and(|known| !known.replicas.is_empty());
         let is_new = row.follows_cluster() && now.since(row.registered_at) < REPORT_TIME;
         if !uses_directory && (!has_joined || is_new) {
             return None;
@@ -188,14 +188,10 @@ impl Directory {
             is_active: row.serves_reads(),
             replicas: Vec::new(),
             lacking: Vec::new(),
-            needs_old_ca: self.needs_old_ca(knowledge.as_ref(), has_joined),
+            needs_old_ca: self.needs_old_ca(knowledge, has_joined),
         };
         for replica in self.healthy() {
-            if is_only_choice
-                || knowledge
-                    .as_ref()
-                    .is_some_and(|known| known.replicas.contains(&replica.id))
-            {
+            if is_only_choice || knowledge.is_some_and(|known| known.replicas.contains(&replica.id)) {
                 behind.replicas.push(replica.name.clone());
             } else {
                 behind.lacking.push(replica.name.clone());

@@ -58,7 +58,7 @@ impl Schedule {
     /// Returns true if a holder has missed several rounds since the cluster began to run at `running_since`.
     pub fn is_overdue(&self, node: &NodeRow, running_since: Timestamp, now: Timestamp) -> bool {
         // Nodes report only once the cluster has the data version for backups.
-        if node.knowledge().is_none() {
+        if node.knowledge.is_none() {
             return false;
         }
         let kept = self.kept_by(node);
@@ -86,7 +86,7 @@ pub fn holders(nodes: &NodeMap) -> Vec<NodeLiveness<'_>> {
     let size = sizes.max().unwrap_or(ByteSize::ZERO);
     let mut candidates: Vec<_> = nodes.nodes().filter(can_hold).collect();
     candidates.sort_by_cached_key(|node| {
-        let is_often_away = node.row.contact.returns > 1 || node.row.disk.terms.may_sleep();
+        let is_often_away = node.row.contact.returns > 1 || node.row.terms.may_sleep();
         (
             !is_own(node),
             is_often_away,

@@ -134,7 +134,7 @@ impl NodeMap {
             self.nodes()
                 .filter(|node| !node.row.is_removed() && node.row.drain().is_none())
         };
-        if !staying().all(|node| node.row.disk.terms.may_sleep()) {
+        if !staying().all(|node| node.row.terms.may_sleep()) {
             return Vec::new();
         }
         staying().map(|node| node.id.clone()).collect()

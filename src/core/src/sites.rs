@@ -127,46 +127,71 @@ fn lacks_ipv4_for(witness: &NodeRow, node: &NodeRow) -> bool {
     has_only_ipv6 && is_confirmed(node) && !node.routes().any(|route| route.is_ipv6())
 }
 
-fn exposure_of(node: &NodeRow, needs_ipv4: bool, nodes: &NodeMap) -> Exposure {
-    // The coordinator checks no address of such a node, so it counts until witnesses fail.
-    let is_presumed = !node.reports_routes() && node.site() != Some(Site::Internal);
-    let do_outsiders_fail = nodes.witnesses().complaints(node).any(|(witness, complaint)| {
+/// Returns true if a witness at another site keeps failing to reach the node.
+fn do_outsiders_fail(node: &NodeRow, nodes: &NodeMap) -> bool {
+    nodes.witnesses().complaints(node).any(|(witness, complaint)| {
         let is_outsider = nodes
             .node(witness)
             .is_some_and(|witness| witness.is_outsider_to(node) && !lacks_ipv4_for(witness, node));
         is_outsider && complaint.is_lasting() && complaint.cause != Cause::Content
-    });
-    // The coordinator may be behind the same firewall, so witnesses overrule it.
-    let works = |route: &Route<'_>| {
-        let is_public_ipv6 = route.check == Check::Reached && route.is_ipv6() && !route.is_private();
-        if do_outsiders_fail {
-            // A witness that has stopped cannot take its sighting back.
-            let is_current = route
-                .sighting
-                .is_some_and(|seen| nodes.witnesses().is_running(seen.witness));
-            return is_current && route.is_read_from_outside() && !route.is_private();
-        }
-        route.is_read_from_outside() || route.check == Check::Public || is_public_ipv6 || is_presumed
-    };
-    let mut working: Vec<_> = node.routes().filter(works).collect();
-    if working.is_empty() {
-        let is_doubtful =
-            is_presumed || is_confirmed(node) || node.routes().any(|route| route.is_read_from_outside());
-        return if do_outsiders_fail && !is_doubtful {
-            Exposure::Closed
-        } else {
-            Exposure::Unproven
-        };
+    })
+}
+
+/// Returns true if the coordinator checks no address of an external node. They all count until witnesses fail.
+fn is_presumed_open(node: &NodeRow) -> bool {
+    !node.reports_routes() && node.site() != Some(Site::Internal)
+}
+
+/// Returns true if a witness or the coordinator has reached an address from outside.
+fn was_reached(route: &Route<'_>) -> bool {
+    let is_public_ipv6 = route.check == Check::Reached && route.is_ipv6() && !route.is_private();
+    route.is_read_from_outside() || route.check == Check::Public || is_public_ipv6
+}
+
+/// Returns true if a running witness at another site reads at a public address. One that has stopped cannot take its sighting back.
+fn is_still_read(route: &Route<'_>, nodes: &NodeMap) -> bool {
+    let has_running_witness = route
+        .sighting
+        .is_some_and(|seen| nodes.witnesses().is_running(seen.witness));
+    has_running_witness && route.is_read_from_outside() && !route.is_private()
+}
+
+fn exposure_of(node: &NodeRow, needs_ipv4: bool, nodes: &NodeMap) -> Exposure {
+    if !do_outsiders_fail(node, nodes) {
+        let is_presumed = is_presumed_open(node);
+        let working = node.routes().filter(|route| is_presumed || was_reached(route));
+        return exposure_through(working.collect(), needs_ipv4).unwrap_or(Exposure::Unproven);
     }
-    working.retain(|route| !needs_ipv4 || !route.is_ipv6());
-    if working.is_empty() {
-        return Exposure::OnlyIpv6;
+
+    // The coordinator may be behind the same firewall, so only witnesses count against witnesses.
+    let working = node.routes().filter(|route| is_still_read(route, nodes));
+    if let Some(exposure) = exposure_through(working.collect(), needs_ipv4) {
+        return exposure;
     }
-    let relays: Option<_> = working
-        .iter()
-        .map(|route| route.relay.map(str::to_owned))
-        .collect();
-    relays.map_or(Exposure::Direct, Exposure::Relayed)
+    let was_read = node.routes().any(|route| route.is_read_from_outside());
+    if was_read || is_confirmed(node) || is_presumed_open(node) {
+        Exposure::Unproven
+    } else {
+        Exposure::Closed
+    }
+}
+
+/// Returns the exposure of a node at which these addresses work; `None` if there are none.
+fn exposure_through(mut working: Vec<Route<'_>>, needs_ipv4: bool) -> Option<Exposure> {
+    if working.is_empty() {
+        return None;
+    }
+    if needs_ipv4 {
+        working.retain(|route| !route.is_ipv6());
+    }
+    if working.is_empty() {
+        return Some(Exposure::OnlyIpv6);
+    }
+    if working.iter().any(|route| route.relay.is_none()) {
+        return Some(Exposure::Direct);
+    }
+    let relays = working.iter().filter_map(|route| route.relay);
+    Some(Exposure::Relayed(relays.map(str::to_owned).collect()))
 }
 
 /// Says what to change so that all clients reach a node directly; `None` if they do.

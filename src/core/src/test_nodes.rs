@@ -7,6 +7,7 @@ use crate::encoding::Version;
 use crate::id::NodeId;
 use crate::repair::{BrakePolicy, CodingRules};
 use crate::row::capability::{ADDRESS_CHECKS, CHUNKS_HTTP, JOINED, PUBLIC_IP, RELAY_PREFIX, VERIFIES};
+use crate::row::stored::StoredNode;
 use crate::row::{
     AfterDrain, Cause, ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, Drain, Form,
     HeartbeatRow, NodeRow, NodeStats, ObservedState, Reach, Usage,
@@ -50,7 +51,7 @@ pub(crate) fn basic_node(id: &str) -> TestNode {
             desired: DesiredState::InService,
             observed: ObservedState::Active,
             contact: Contact::default(),
-            disk: DiskState::default(),
+            ..NodeRow::default()
         },
         beat: HeartbeatRow {
             at: NOW,
@@ -94,13 +95,15 @@ pub(crate) fn volunteer(id: &str, public_ip: &str, routes: &[(&str, &str)]) -> T
 
 impl TestNode {
     pub(crate) fn capability(mut self, key: &str, value: &str) -> Self {
-        self.row.capabilities.insert(key.to_owned(), value.to_owned());
+        let mut stored = StoredNode::from(self.row);
+        stored.capabilities.insert(key.to_owned(), value.to_owned());
+        self.row = stored.into();
         let context = Context {
             index: AppliedIndex::default(),
             now: seconds_ago(1_000),
             version: Version::DIRECTORY,
         };
-        self.row.disk.terms = self.row.disk.terms.declared(&self.row.capabilities, &context);
+        self.row.adopt_declared_terms(&context);
         self
     }
 
@@ -155,6 +158,11 @@ impl TestNode {
         self.silent_for(100)
     }
 
+    pub(crate) fn with(mut self, change: impl FnOnce(&mut NodeRow)) -> Self {
+        change(&mut self.row);
+        self
+    }
+
     pub(crate) fn disk(mut self, change: impl FnOnce(&mut DiskState)) -> Self {
         change(&mut self.row.disk);
         self
@@ -164,7 +172,7 @@ impl TestNode {
     pub(crate) fn failed_reads(mut self, witness: &str, times: u8) -> Self {
         let witness = Reach::digest(&witness.into());
         for _ in 0..times {
-            let reach = &mut self.row.disk.reach;
+            let reach = &mut self.row.reach;
             *reach = reach.accused(witness, Cause::Connection, Some(NOW), seconds_ago(100));
         }
         self
@@ -179,12 +187,12 @@ impl TestNode {
 
     /// The witness has read from the node since the last failure.
     pub(crate) fn read_by(self, witness: &str) -> Self {
-        self.disk(|disk| disk.reach = disk.reach.read_by(Reach::digest(&witness.into())))
+        self.with(|row| row.reach = row.reach.read_by(Reach::digest(&witness.into())))
     }
 
     /// The leader has declared the accused node unreachable.
     pub(crate) fn condemned(self, is_contested: bool) -> Self {
-        self.disk(|disk| disk.reach = disk.reach.condemned(is_contested, seconds_ago(100)))
+        self.with(|row| row.reach = row.reach.condemned(is_contested, seconds_ago(100)))
     }
 }
 

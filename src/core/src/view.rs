@@ -120,12 +120,7 @@ impl View {
             node.serves_reads().then_some((id, node.as_ref()))
         };
         let mut nodes: Vec<_> = chunk.nodes_in(CopyState::Stored).filter_map(serving).collect();
-        nodes.sort_by_key(|(id, node)| {
-            (
-                chunk.form_on(id).shard().is_some(),
-                node.disk.terms.is_in_reserve(),
-            )
-        });
+        nodes.sort_by_key(|(id, node)| (chunk.form_on(id).shard().is_some(), node.terms.is_in_reserve()));
         let stored = nodes.len();
         for id in chunk.nodes_stored_first() {
             let successor = || serving(successors.get(id)?).filter(|(_, node)| !node.kind().keeps_its_id());

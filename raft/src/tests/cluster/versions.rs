@@ -5,7 +5,7 @@ use std::time::Duration;
 use openraft::type_config::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use zephyrfs_core::command::{
-    ChangePolicy, ComposeFile, NodeStateChange, RecordInventory, SetNodeState, Source,
+    ChangePolicy, ComposeFile, NodeStateChange, RecordConnectivity, RecordInventory, SetNodeState, Source,
 };
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::RequestId;
@@ -68,7 +68,7 @@ async fn propose(sim: &mut Simulation, client: &mut Client, number: u128, comman
 }
 
 /// Commands with the versions that they need: a new command, and new fields in existing ones.
-fn new_commands() -> [(Version, Proposal); 5] {
+fn new_commands() -> [(Version, Proposal); 6] {
     let policy = Command::ChangePolicy(ChangePolicy {
         prefix: "other/".to_owned(),
         copies: Some(Some(2)),
@@ -101,12 +101,14 @@ fn new_commands() -> [(Version, Proposal); 5] {
             Millis::new(1),
         )
     });
+    let connectivity = Command::RecordConnectivity(RecordConnectivity { reports: Vec::new() });
     [
         (Version(10), policy),
         (Version(14), state),
         (Version(15), report),
         (Version::FIRST, source),
         (Version(16), composition),
+        (Version(17), connectivity),
     ]
     .map(|(version, command)| {
         let key = Idempotency::new(

@@ -39,8 +39,6 @@ macro_rules! fields {
     (@from $value:ident $field:ident $from:expr) => { $from };
 }
 
-#[cfg(test)]
-mod capability_names;
 mod chunks;
 mod cluster;
 mod drains;

@@ -118,7 +118,7 @@ fields!(details: NodeDetails => {
     last_heartbeat: details.beat.map(|beat| beat.at),
     drained: details.drained(),
     storage_capacity: details.node.capacity,
-    capabilities: details.node.capabilities.clone(),
+    capabilities: details.node.listed_capabilities().into_owned(),
     registered_at: details.node.registered_at,
     held_until: details.flapping.map(|(until, _)| until),
     returns: details.flapping.map(|(_, returns)| returns),
@@ -169,7 +169,7 @@ mod tests {
                 )),
                 observed: ObservedState::Active,
                 contact: zephyrfs_core::row::Contact::default(),
-                disk: zephyrfs_core::row::DiskState::default(),
+                ..NodeRow::default()
             }),
             beat: Some(HeartbeatRow {
                 at: Timestamp::from_millis(7_001),

@@ -141,7 +141,7 @@ impl AssignReplicas {
                     && has_source(row, target, &[CopyState::Stored], view)
             }
             Some(CopyState::Missing) | None if copy.reason == TaskReason::Extra => {
-                let is_steady = |node: &NodeRow| node.keeps_copies() && !node.disk.terms.may_sleep();
+                let is_steady = |node: &NodeRow| node.keeps_copies() && !node.terms.may_sleep();
                 strength_in(row, &COUNTED_STATES, view, is_steady)
                     < steady_copies(row.wanted(self.wanted as usize))
                     && has_source(row, target, &[CopyState::Stored], view)

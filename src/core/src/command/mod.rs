@@ -20,6 +20,7 @@ mod forget_expired;
 mod forget_replicas;
 mod policies;
 mod promote_file;
+mod record_connectivity;
 mod record_heartbeats;
 mod record_inventory;
 mod record_knowledge;
@@ -57,6 +58,7 @@ pub use forget_expired::ForgetExpired;
 pub use forget_replicas::ForgetReplicas;
 pub use policies::{ApplyPolicies, ChangePolicy, MAX_POLICIES};
 pub use promote_file::PromoteFile;
+pub use record_connectivity::{ConnectivityReport, RecordConnectivity};
 pub use record_heartbeats::{Heartbeat, RecordHeartbeats};
 pub use record_inventory::{HeldChunk, RecordInventory, ReportOrder};
 pub use record_knowledge::RecordKnowledge;
@@ -173,6 +175,9 @@ pub enum Command {
     /// Records which replicas, CAs and backup a node has.
     #[serde(rename = "RecordKnowledge@16")]
     RecordKnowledge(RecordKnowledge),
+    /// Records the allowances of nodes, and the checks of their addresses.
+    #[serde(rename = "RecordConnectivity@17")]
+    RecordConnectivity(RecordConnectivity),
     /// Deletes a remembered request.
     #[cfg(test)]
     #[serde(rename = "ForgetRequest@18")]
@@ -217,6 +222,7 @@ impl Command {
             Self::ChangePolicy(_) => ChangePolicy::reads(),
             Self::ApplyPolicies(command) => command.reads(),
             Self::RecordKnowledge(command) => command.reads(),
+            Self::RecordConnectivity(command) => command.reads(),
             #[cfg(test)]
             Self::ForgetRequest(command) => command.reads(),
         }
@@ -258,6 +264,7 @@ impl Command {
             Self::ChangePolicy(_) => "change_policy",
             Self::ApplyPolicies(_) => "apply_policies",
             Self::RecordKnowledge(_) => "record_knowledge",
+            Self::RecordConnectivity(_) => "record_connectivity",
             #[cfg(test)]
             Self::ForgetRequest(_) => "forget_request",
         }
@@ -318,6 +325,7 @@ impl Command {
             Self::ChangePolicy(command) => command.decide(id, view, context),
             Self::ApplyPolicies(command) => command.decide(view, context),
             Self::RecordKnowledge(command) => command.decide(view),
+            Self::RecordConnectivity(command) => Ok(command.decide(view, context)),
             #[cfg(test)]
             Self::ForgetRequest(command) => Ok(command.decide(view)),
         }

@@ -85,7 +85,7 @@ impl RecordHeartbeats {
                 changed.get_or_insert_with(|| NodeRow::clone(node)).disk.shared_at = None;
             }
             if let Some(changed) = &mut changed {
-                changed.disk.terms = node.terms_on_contact(self.inactive_after, context);
+                changed.terms = node.terms_on_contact(self.inactive_after, context);
             }
             mutations.extend(changed.map(|changed| Mutation::PutNode(id.clone(), Box::new(changed))));
         }

@@ -211,8 +211,8 @@ impl RecordInventory {
                 .disk
                 .last_removal = order.last_removal;
         }
-        if counts.has_upload && node.disk.reach.is_untested() && context.tests_all_addresses() {
-            changed.get_or_insert_with(|| NodeRow::clone(node)).disk.reach = node.disk.reach.cleared();
+        if counts.has_upload && node.reach.is_untested() && context.tests_all_addresses() {
+            changed.get_or_insert_with(|| NodeRow::clone(node)).reach = node.reach.cleared();
         }
         let may_have_brought =
             counts.quarantined > 0 || node.disk.evidence == DiskEvidence::Restored && !self.held.is_empty();

@@ -32,7 +32,7 @@ impl RecordKnowledge {
             return Err(Rejection::NodeNotFound { node });
         };
         let mut row = NodeRow::clone(known);
-        row.set_knowledge(Some(&self.knowledge));
+        row.set_knowledge(Some(Box::new(self.knowledge.clone())));
         let mut effects = Effects::answer(Response::NodeStateSet { status: row.status() });
         if row != **known {
             effects.mutations.push(Mutation::PutNode(node, Box::new(row)));
@@ -66,7 +66,7 @@ mod tests {
         };
         world.apply(Command::RegisterNode(command)).unwrap();
         world.model().rows().into_iter().find_map(|row| match row {
-            Row::Node(_, node) => node.knowledge(),
+            Row::Node(_, node) => node.knowledge.map(|knowledge| *knowledge),
             _ => None,
         })
     }

@@ -127,7 +127,7 @@ impl Verification {
             let Some(node) = view.nodes.get(*id) else {
                 return true;
             };
-            let terms = &node.disk.terms;
+            let terms = &node.terms;
             let is_slow = !is_small && terms.time_to_send(task.size) >= SLOW_DOWNLOAD;
             let is_excused = match self.failure_of(id) {
                 Some(Cause::Refused) => terms.is_in_reserve(),
@@ -357,8 +357,7 @@ impl RecordVerifications {
                 return leaving.is_some_and(|leaving| !leaving.kind().can_be_verified());
             }
             // A verifier may read its own copy from its disk, which says nothing about its address.
-            let is_untested =
-                context.knows_routes() && copy.node == self.node && node.disk.reach.failures > 0;
+            let is_untested = context.knows_routes() && copy.node == self.node && node.reach.failures > 0;
             let is_distinct = context.knows_routes() && node.proves_its_id();
             result.proves(copy) && !is_untested && (is_distinct || addresses.insert(node.endpoint()))
         });
@@ -420,7 +419,7 @@ impl RecordVerifications {
 
     /// Returns the reach of a node with the addresses at which the witness has read from it.
     fn with_sightings(&self, (id, node): (&NodeId, &NodeRow), witness: &NodeRow, found: &Findings) -> Reach {
-        let mut reach = node.disk.reach;
+        let mut reach = node.reach;
         let digest = Reach::digest(&self.node);
         let is_outsider = witness.is_outsider_to(node);
         if !found.has_passed {
@@ -473,50 +472,49 @@ impl RecordVerifications {
         for (id, found) in findings {
             let Some(node) = view.nodes.get(id) else { continue };
             let mut disk = node.disk;
+            let mut reach = node.reach;
             disk.needs_inventory |= found.has_lost_copy;
             // A node that is down fails too, but has its own delays.
-            let is_up = view
-                .beats
-                .get(id)
-                .is_some_and(|beat| beat.at > disk.reach.failed_at);
+            let is_up = view.beats.get(id).is_some_and(|beat| beat.at > reach.failed_at);
             if context.knows_routes()
                 && *id != self.node
                 && let Some(witness) = view.nodes.get(&self.node)
             {
-                disk.reach = self.with_sightings((id, node), witness, found);
+                reach = self.with_sightings((id, node), witness, found);
             }
             if context.weighs_witnesses() {
                 let witness = Reach::digest(&self.node);
                 // Only once, because the fault may be that of the witness.
                 disk.needs_inventory |= found.failure == Some(Cause::Content)
                     && *id != self.node
-                    && disk.reach.complaint_of(witness).is_none()
+                    && reach.complaint_of(witness).is_none()
                     && !node.is_unreachable();
-                disk.reach = match found.failure {
+                reach = match found.failure {
                     failure if *id == self.node => Reach {
                         fails_self_test: !found.has_passed
-                            && failure.map_or(disk.reach.fails_self_test, |cause| cause != Cause::Content),
-                        ..disk.reach
+                            && failure.map_or(reach.fails_self_test, |cause| cause != Cause::Content),
+                        ..reach
                     },
-                    _ if found.has_passed && !found.has_lost_copy => disk.reach.read_by(witness),
-                    Some(cause) => disk.reach.accused(
+                    _ if found.has_passed && !found.has_lost_copy => reach.read_by(witness),
+                    Some(cause) => reach.accused(
                         witness,
                         cause,
                         view.beats.get(id).map(|beat| beat.at),
                         context.now,
                     ),
-                    None => disk.reach,
+                    None => reach,
                 };
             } else if *id != self.node && found.has_passed && !found.has_lost_copy {
-                disk.reach = disk.reach.cleared();
+                reach = reach.cleared();
             } else if *id != self.node && found.failure.is_some() && is_up {
-                disk.reach = disk.reach.failed(&self.node, has_read_others, context.now);
+                reach = reach.failed(&self.node, has_read_others, context.now);
             }
-            if disk != node.disk {
+            if disk != node.disk || reach != node.reach {
                 mutations.push(Mutation::PutNode(
                     id.clone(),
                     Box::new(NodeRow {
                         disk,
+                        reach,
                         ..NodeRow::clone(node)
                     }),
                 ));

@@ -12,8 +12,8 @@ use crate::response::Response;
 use crate::row::capability::INCARNATION;
 use crate::row::capability::{ADDRESS_CHECKS, DISK, REGISTRATION};
 use crate::row::{
-    AfterDrain, Contact, DesiredState, DiskState, Drain, HeartbeatRow, NodeRow, NodeStats, ObservedState,
-    Reach,
+    AfterDrain, Allowance, Contact, DesiredState, DiskState, Drain, HeartbeatRow, NodeRow, NodeStats,
+    ObservedState, Reach, Traffic,
 };
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
@@ -75,18 +75,18 @@ impl RegisterNode {
         let mut node = NodeRow {
             addresses: self.addresses.clone(),
             capacity: self.capacity,
-            capabilities: self.capabilities.clone(),
             registered_at: known.map_or(context.now, |node| node.registered_at),
             desired: known.map_or(DesiredState::InService, |node| desired_of(&node.desired)),
             observed: ObservedState::Active,
             contact,
-            disk: known.map_or_else(
-                || self.new_disk(context),
-                |node| self.disk_of(node, view, context),
-            ),
+            ..NodeRow::with_capabilities(self.capabilities.clone())
+        };
+        (node.disk, node.reach) = match known {
+            Some(known) => self.evidence_about(known, view, context),
+            None => (self.new_disk(context), Reach::default()),
         };
         if context.version >= Version::DIRECTORY {
-            node.set_knowledge(known.and_then(|known| known.knowledge()).as_ref());
+            node.set_knowledge(known.and_then(|known| known.knowledge.clone()));
         }
         // Its copies are recorded as missing already, so the next inventory would not reveal the loss again.
         if let Some(known) = registered.filter(|_| context.remembers_lost_disks() && node.kind().verifies()) {
@@ -95,14 +95,17 @@ impl RegisterNode {
         let has_new_address =
             known.is_none_or(|known| !known.kind().can_be_verified() || known.addresses != node.addresses);
         if has_new_address && node.kind().can_be_verified() && context.tests_all_addresses() {
-            node.disk.reach = node.disk.reach.untested();
+            node.reach = node.reach.untested();
         }
-        node.disk.was_decommissioned = context.completes_decommissions()
-            && known.is_some_and(|known| known.is_decommissioned() || known.disk.was_decommissioned);
-        node.disk.terms = known
-            .map(|known| known.terms_on_contact(self.inactive_after, context))
-            .unwrap_or_default()
-            .declared(&self.capabilities, context);
+        node.was_decommissioned = context.completes_decommissions()
+            && known.is_some_and(|known| known.is_decommissioned() || known.was_decommissioned);
+        if let Some(known) = known {
+            node.terms = known.terms_on_contact(self.inactive_after, context);
+        }
+        if Allowance::named_in(&self.capabilities).is_none() {
+            node.terms.traffic = Traffic::Plenty;
+        }
+        node.adopt_declared_terms(context);
         let beat = HeartbeatRow {
             at: context.now,
             stats: view
@@ -162,10 +165,10 @@ impl RegisterNode {
         }
     }
 
-    /// Returns the state of a known node's disk: the node has started again, perhaps with another one.
-    fn disk_of(&self, node: &NodeRow, view: &View, context: &Context) -> DiskState {
+    /// Returns what is left of the evidence about a known node: it has started again, perhaps with another disk.
+    fn evidence_about(&self, node: &NodeRow, view: &View, context: &Context) -> (DiskState, Reach) {
         if !context.requires_proof() {
-            return node.disk;
+            return (node.disk, node.reach);
         }
         let reported = view
             .beats
@@ -176,25 +179,29 @@ impl RegisterNode {
         if !self.is_process_of(node) {
             restarted.last_removal = 0;
         }
-        let has_other_checks = self.capabilities.get(ADDRESS_CHECKS) != node.capabilities.get(ADDRESS_CHECKS);
-        let is_moved = self.addresses != node.addresses || context.knows_routes() && has_other_checks;
-        if is_moved {
-            restarted.reach = Reach::default();
-        }
-        // A new process may not listen at the address that it advertises.
-        let is_untested = is_moved || !self.is_process_of(node) || node.incarnation().is_empty();
-        if is_untested && context.tracks_copies() && node.kind().can_be_verified() {
-            restarted.reach = restarted.reach.untested();
-        }
-        match (node.capabilities.get(DISK), self.capabilities.get(DISK)) {
+        let disk = match (node.capabilities.get(DISK), self.capabilities.get(DISK)) {
             (Some(before), Some(now)) if before == now => DiskState {
                 evidence: node.disk.evidence,
                 ..restarted
             },
             (Some(_), Some(_)) => restarted.emptied(context.now),
-            _ if node.stays_lost(context) && reported > 0 => node.disk,
+            _ if node.stays_lost(context) && reported > 0 => return (node.disk, node.reach),
             _ => node.suspecting_loss(restarted, context),
+        };
+        (disk, self.reach_of(node, context))
+    }
+
+    fn reach_of(&self, node: &NodeRow, context: &Context) -> Reach {
+        let has_other_checks =
+            self.capabilities.get(ADDRESS_CHECKS) != node.listed_capabilities().get(ADDRESS_CHECKS);
+        let is_moved = self.addresses != node.addresses || context.knows_routes() && has_other_checks;
+        let reach = if is_moved { Reach::default() } else { node.reach };
+        // A new process may not listen at the address that it advertises.
+        let is_untested = is_moved || !self.is_process_of(node) || node.incarnation().is_empty();
+        if is_untested && context.tracks_copies() && node.kind().can_be_verified() {
+            return reach.untested();
         }
+        reach
     }
 }
 

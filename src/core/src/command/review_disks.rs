@@ -9,12 +9,12 @@ use crate::copies::is_listed_loss;
 use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::response::Response;
-use crate::row::{DiskEvidence, DiskFault, DiskState, NodeRow};
+use crate::row::{DiskEvidence, DiskFault, NodeRow};
 use crate::units::Timestamp;
 use crate::view::{ReadSet, View};
 
 /// Compares the number of chunks that nodes report since their last start with the copies that they confirmed before. See
-/// [`DiskState`].
+/// [`DiskState`](crate::row::DiskState).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReviewDisks {
     /// Nodes to review. Nodes without a heartbeat since their last start are skipped.
@@ -97,9 +97,10 @@ impl ReviewDisks {
         let mut mutations = Vec::new();
         let (mut confirmed, mut lost) = (Vec::new(), Vec::new());
         let mut lost_by_inventory = Vec::new();
-        let mut put = |id: &NodeId, node: &NodeRow, disk| {
-            if disk != node.disk {
-                let changed = NodeRow { disk, ..node.clone() };
+        let mut put = |id: &NodeId, node: &NodeRow, change: &dyn Fn(&mut NodeRow)| {
+            let mut changed = node.clone();
+            change(&mut changed);
+            if changed != *node {
                 mutations.push(Mutation::PutNode(id.clone(), Box::new(changed)));
             }
         };
@@ -116,67 +117,47 @@ impl ReviewDisks {
             if self.by_inventory {
                 disk.listed_at = context.now;
             }
-            put(id, node, disk);
+            put(id, node, &|node| node.disk = disk);
         }
-        let mut change = |id, change: &dyn Fn(&NodeRow) -> DiskState| {
+        let mut change = |id, change: &dyn Fn(&mut NodeRow)| {
             if let Some(node) = view.nodes.get(id).filter(|_| seen.insert(id)) {
-                put(id, node, change(node));
+                put(id, node, change);
             }
         };
+        let now = context.now;
         let lists = |node: &NodeRow| context.tracks_copies() && node.kind().sends_inventories();
         for id in &self.restored {
-            change(id, &|node| DiskState {
-                needs_inventory: lists(node),
-                ..node.disk.restored(context.now)
+            change(id, &|node| {
+                node.disk = node.disk.restored(now);
+                node.disk.needs_inventory = lists(node);
             });
         }
         for id in &self.trusted {
-            change(id, &|node| node.disk.trusted());
+            change(id, &|node| node.disk = node.disk.trusted());
         }
         for id in &self.to_list {
-            change(id, &|node| DiskState {
-                needs_inventory: lists(node),
-                ..node.disk
-            });
+            change(id, &|node| node.disk.needs_inventory = lists(node));
         }
         for (id, shares) in &self.sharing {
-            change(id, &|node| DiskState {
-                reach: node.disk.reach.sharing(*shares, context.now),
-                ..node.disk
-            });
+            change(id, &|node| node.reach = node.reach.sharing(*shares, now));
         }
         for id in &self.declared {
-            change(id, &|node| DiskState {
-                terms: node.disk.terms.declared(&node.capabilities, context),
-                ..node.disk
-            });
+            change(id, &|node| node.adopt_declared_terms(context));
         }
         for id in &self.still_lost {
-            change(id, &|node| node.disk.still_lost());
+            change(id, &|node| node.disk = node.disk.still_lost());
         }
         for (id, is_confined) in &self.confined {
-            change(id, &|node| DiskState {
-                reach: node.disk.reach.confined(*is_confined, context.now),
-                ..node.disk
-            });
+            change(id, &|node| node.reach = node.reach.confined(*is_confined, now));
         }
         for (id, is_contested) in &self.unreachable {
-            change(id, &|node| DiskState {
-                reach: node.disk.reach.condemned(*is_contested, context.now),
-                ..node.disk
-            });
+            change(id, &|node| node.reach = node.reach.condemned(*is_contested, now));
         }
         for (id, at) in &self.replaced {
-            change(id, &|node| DiskState {
-                replaced_at: Some(*at),
-                ..node.disk
-            });
+            change(id, &|node| node.disk.replaced_at = Some(*at));
         }
         for id in &self.pardoned {
-            change(id, &|node| DiskState {
-                reach: node.disk.reach.pardoned(context),
-                ..node.disk
-            });
+            change(id, &|node| node.reach = node.reach.pardoned(context));
         }
         for (id, began) in &self.compared {
             let node = view
@@ -194,7 +175,7 @@ impl ReviewDisks {
                 disk.evidence = DiskEvidence::Confirmed;
                 disk.written_off = false;
             }
-            put(id, node, disk);
+            put(id, node, &|node| node.disk = disk);
         }
         for id in self.nodes.iter().collect::<BTreeSet<_>>().difference(&seen) {
             let (Some(node), Some(beat)) = (view.nodes.get(*id), view.beats.get(*id)) else {
@@ -220,7 +201,7 @@ impl ReviewDisks {
                     DiskEvidence::Missing | DiskEvidence::Restored => {}
                 }
             }
-            put(id, node, disk);
+            put(id, node, &|node| node.disk = disk);
         }
         for id in self
             .needed

@@ -7,7 +7,7 @@ use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{AfterDrain, DesiredState, DiskState, Drain, NodeRow, Terms, Usage};
+use crate::row::{AfterDrain, DesiredState, Drain, NodeRow, Terms, Usage};
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
 
@@ -97,7 +97,7 @@ impl SetNodeState {
             });
         }
         let is_own_request = self.change.is_own_request();
-        if is_own_request && node.desired != DesiredState::InService && !node.disk.terms.is_own_request {
+        if is_own_request && node.desired != DesiredState::InService && !node.terms.is_own_request {
             return self.under_orders(node);
         }
         let desired = match self.change {
@@ -135,15 +135,12 @@ impl SetNodeState {
         };
         let terms = Terms {
             is_own_request: is_own_request && desired != DesiredState::InService,
-            ..node.disk.terms
+            ..node.terms
         };
         let changed = NodeRow {
             desired,
-            disk: DiskState {
-                terms,
-                was_decommissioned: false,
-                ..node.disk
-            },
+            terms,
+            was_decommissioned: false,
             ..NodeRow::clone(node)
         };
         let response = Response::NodeStateSet {

@@ -11,7 +11,7 @@ pub fn addresses_to_test<'a>(
 ) -> impl Iterator<Item = &'a NodeId> {
     chunk.nodes_in(CopyState::Assigned).filter(|id| {
         nodes.node(id).is_some_and(|node| {
-            node.kind().can_be_verified() && node.serves_reads() && node.disk.reach.doubts_address()
+            node.kind().can_be_verified() && node.serves_reads() && node.reach.doubts_address()
         })
     })
 }

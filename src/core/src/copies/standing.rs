@@ -172,18 +172,18 @@ impl Standing {
             _ if node.is_exhausted() => (away, Reason::Exhausted),
             NodeStatus::Maintenance if !node.serves_reads() => (away, Reason::Maintenance),
             _ if disk.may_have_lost_copy(created_at) => (away, Reason::DiskLost),
-            _ if disk.reach.is_in_dispute() => (Access::Unknown, Reason::Contested),
+            _ if node.reach.is_in_dispute() => (Access::Unknown, Reason::Contested),
             _ if node.is_unreachable() => (away, Reason::Unreachable),
             _ if disk.has_restored_copy(created_at) => (Access::Unknown, Reason::Restored),
             NodeStatus::Maintenance => (Access::Readable, Reason::Maintenance),
             NodeStatus::Draining => (Access::Readable, Reason::Draining),
-            _ if disk.reach.failures > 0 => (Access::Readable, Reason::Untested),
+            _ if node.reach.failures > 0 => (Access::Readable, Reason::Untested),
             _ if disk.needs_inventory => (Access::Readable, Reason::OwesInventory),
             // The inventory that says which copies are gone can take long.
             _ if node.disk_fault().is_some() => (Access::Readable, Reason::FaultyDisk),
             _ if disk.shared_at.is_some() => (Access::Readable, Reason::SharedId),
             _ if !disk.proves_copy(created_at) => (Access::Readable, Reason::Restarted),
-            _ if disk.terms.is_in_reserve() => (Access::Readable, Reason::Reserve),
+            _ if node.terms.is_in_reserve() => (Access::Readable, Reason::Reserve),
             NodeStatus::Active => (Access::Readable, Reason::Sound),
         };
         // Some nodes never send an inventory. Repair has to go by the restored state for them.

@@ -69,7 +69,7 @@ mod tests {
 
     use super::{NodeLiveness, Successors};
     use crate::id::NodeId;
-    use crate::row::{Contact, DesiredState, DiskState, NodeRow, ObservedState};
+    use crate::row::{Contact, DesiredState, NodeRow, ObservedState};
     use crate::units::{ByteSize, Timestamp};
 
     /// Returns the nodes with a successor. Each node has an id, and the times of its registration and its last heartbeat.
@@ -82,7 +82,7 @@ mod tests {
             desired: DesiredState::InService,
             observed: ObservedState::Active,
             contact: Contact::default(),
-            disk: DiskState::default(),
+            ..NodeRow::default()
         };
         let rows: Vec<(NodeId, NodeRow, Timestamp)> = nodes
             .iter()

@@ -86,7 +86,7 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
         let is_verifiable = node.kind().can_be_verified();
         let doubts = [
             (self.nodes.is_late(id), "on a node with overdue heartbeats"),
-            (node.disk.terms.may_sleep(), "on a node that may go to sleep"),
+            (node.terms.may_sleep(), "on a node that may go to sleep"),
             (
                 self.endpoints.contains(&node.endpoint()) && !node.proves_its_id(),
                 "at the same address",
@@ -161,7 +161,7 @@ pub fn blind_spot(node: &NodeRow, reported: u64, known: u64) -> Option<&'static 
 mod tests {
     use super::*;
     use crate::row::capability::{CHUNKS_HTTP, DISK_FAULT};
-    use crate::row::{Contact, DesiredState, DiskState, ObservedState};
+    use crate::row::{Contact, DesiredState, ObservedState};
     use crate::units::ByteSize;
 
     /// Equal nodes, and those of them that verify.
@@ -190,7 +190,7 @@ mod tests {
             desired: DesiredState::InService,
             observed: ObservedState::Active,
             contact: Contact::default(),
-            disk: DiskState::default(),
+            ..NodeRow::default()
         }
     }
 

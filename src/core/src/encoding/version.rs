@@ -35,6 +35,9 @@ impl Version {
     /// First version with shards.
     pub const SHARDS: Self = Self(16);
 
+    /// First version in which heartbeats change the allowance of a node, and the checks of its addresses.
+    pub const CONNECTIVITY: Self = Self(17);
+
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(17);
     /// The next version, which only tests support.

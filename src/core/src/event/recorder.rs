@@ -61,11 +61,16 @@ impl<'t> Recorder<'t> {
         }
         let is_same_registration = old.addresses == new.addresses
             && old.capacity == new.capacity
-            && old.capabilities == new.capabilities;
-        // Only the rules need the evidence about the disk.
+            && old.capabilities == new.capabilities
+            && old.routing == new.routing
+            && old.knowledge == new.knowledge
+            && old.terms.allowance() == new.terms.allowance();
+        // Only the rules need the other fields.
         let is_same = || {
-            let disk = new.disk;
-            *new == NodeRow { disk, ..old.clone() }
+            old.registered_at == new.registered_at
+                && old.desired == new.desired
+                && old.observed == new.observed
+                && old.contact == new.contact
         };
         if !is_same_registration || (from == to && !is_same()) {
             record(NodeChanged::Updated);

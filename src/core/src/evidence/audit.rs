@@ -72,7 +72,7 @@ impl NodeAudits {
     /// Returns the heartbeat intervals until the next audit.
     fn pause(&self, node: &NodeRow, witnesses: &Witnesses) -> u32 {
         let has_restarted = self.last_at < node.disk.since;
-        if !self.had_copy || node.disk.reach.failures > 0 || has_restarted || self.has_news(node, witnesses) {
+        if !self.had_copy || node.reach.failures > 0 || has_restarted || self.has_news(node, witnesses) {
             SHORT_PAUSE
         } else if self.complaints.is_empty() {
             USUAL_PAUSE
@@ -136,7 +136,7 @@ impl AuditSchedule {
         witnesses: &'w Witnesses,
     ) -> Vec<&'w NodeId> {
         let audits = self.audits_of(node.id);
-        let awaits_verdict = node.row.disk.reach.is_accused() && !node.row.is_unreachable();
+        let awaits_verdict = node.row.reach.is_accused() && !node.row.is_unreachable();
         let is_open = audits.has_news(node.row, witnesses) || awaits_verdict;
         let mut asked = BTreeSet::new();
         audits.complaints.clear();
@@ -187,7 +187,7 @@ impl AuditSchedule {
     /// reason for doubt.
     pub fn due_self_test<'n>(&self, round: &AuditRound<'n>) -> Option<&'n NodeId> {
         let node = round.nodes.only_witness()?;
-        let pause = if node.row.disk.reach.fails_self_test {
+        let pause = if node.row.reach.fails_self_test {
             CONFLICT_PAUSE
         } else {
             USUAL_PAUSE
@@ -275,7 +275,7 @@ impl<'n> AuditRound<'n> {
         }
         let confined = self.nodes.sites().to_confine(self.nodes, replication_factor);
         let changed = self.nodes.nodes().filter(|node| {
-            node.row.serves_reads() && node.row.disk.reach.is_confined != confined.contains(node.id)
+            node.row.serves_reads() && node.row.reach.is_confined != confined.contains(node.id)
         });
         changed
             .map(|node| (node.id.clone(), confined.contains(node.id)))
@@ -285,7 +285,7 @@ impl<'n> AuditRound<'n> {
 
     /// Decides whether a node that cannot be tested gets another chance.
     pub fn pardon(&self, node: NodeLiveness<'_>) -> Pardon {
-        let since_failure = self.context.now.since(node.row.disk.reach.failed_at);
+        let since_failure = self.context.now.since(node.row.reach.failed_at);
         let is_recent = since_failure <= self.heartbeat_interval.times(USUAL_PAUSE);
         if is_recent || !has_failures_to_pardon(node.row, &self.context) {
             Pardon::No
@@ -300,10 +300,8 @@ impl<'n> AuditRound<'n> {
     pub fn review(&self) -> ReviewDisks {
         let now = self.context.now;
         let sharers = address_sharers(self.nodes.nodes());
-        let has_new_terms = |node: &NodeLiveness<'_>| {
-            let terms = node.row.disk.terms;
-            terms != terms.declared(&node.row.capabilities, &self.context)
-        };
+        let has_new_terms =
+            |node: &NodeLiveness<'_>| node.row.terms != node.row.declared_terms(&self.context);
         let declared = self.nodes.nodes().filter(has_new_terms).take(PAGE);
         let mut review = ReviewDisks {
             declared: declared.map(|node| node.id.clone()).collect(),
@@ -312,12 +310,12 @@ impl<'n> AuditRound<'n> {
         for NodeLiveness { id, row, .. } in self.nodes.nodes().filter(|node| node.row.serves_reads()) {
             let disk = &row.disk;
             let shares = sharers.contains(id);
-            if shares != disk.reach.shares_address && review.sharing.len() < PAGE {
+            if shares != row.reach.shares_address && review.sharing.len() < PAGE {
                 review.sharing.push((id.clone(), shares));
             }
             if review.unreachable.len() < PAGE
                 && let Some(is_contested) = self.nodes.witnesses().verdict(id, row, self.nodes)
-                && disk.reach.condemned(is_contested, now) != disk.reach
+                && row.reach.condemned(is_contested, now) != row.reach
             {
                 review.unreachable.push((id.clone(), is_contested));
             }
@@ -367,5 +365,5 @@ impl<'n> AuditRound<'n> {
 }
 
 fn has_failures_to_pardon(node: &NodeRow, context: &Context) -> bool {
-    node.disk.reach.pardoned(context) != node.disk.reach
+    node.reach.pardoned(context) != node.reach
 }

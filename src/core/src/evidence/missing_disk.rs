@@ -18,35 +18,53 @@ impl Listed {
     const fn total(self) -> u64 {
         self.found + self.missing
     }
-
-    fn missing_if_most_of(self, all: u64) -> Option<u64> {
-        (all >= MIN_LOST_CHUNKS && self.missing * 10 > all * 9).then_some(self.missing)
-    }
 }
 
 /// Returns the number of missing chunks if the node has lost nearly all: its disk is probably not mounted.
 /// `absent` covers the copies that were already recorded as missing.
 pub fn missing_disk(node: &NodeRow, stored: Listed, absent: Listed) -> Option<u64> {
+    // Inventories leave out such a disk, but its chunks are there.
     if node.disk_fault() == Some(DiskFault::ReadOnly) {
         return None;
     }
+
+    // A new loss. Copies that have returned speak against it.
+    let expected = stored_before_start(node, stored) + absent.found;
+    if is_nearly_all(stored.missing, expected) {
+        return Some(stored.missing);
+    }
+
+    // A known loss that has not ended.
+    if node.disk.lost_since().is_some() && is_nearly_all(absent.missing, absent.total()) {
+        return Some(absent.missing);
+    }
+
+    // The rest of a loss: an inventory during it may have left too few stored copies to decide by.
+    let all = stored.total() + absent.total();
+    let is_nothing_left = stored.found == 0 && absent.found == 0;
+    if stored.missing > 0 && is_nothing_left && all >= MIN_LOST_CHUNKS {
+        return Some(all);
+    }
+    None
+}
+
+/// Returns the number of stored copies. The first inventory after a start leaves out the uploads since then, which would hide a loss.
+fn stored_before_start(node: &NodeRow, stored: Listed) -> u64 {
     let disk = &node.disk;
-    let is_first =
-        matches!(disk.evidence, DiskEvidence::Missing | DiskEvidence::Lost) && disk.listed_at < disk.since;
-    // Uploads since the start must not hide the loss. After a fault, the earlier number may cover only the other disks.
-    let had = if is_first && node.disk_fault().is_none() && disk.chunks_before >= MIN_LOST_CHUNKS {
+    let is_in_doubt = matches!(disk.evidence, DiskEvidence::Missing | DiskEvidence::Lost);
+    let is_first_inventory = is_in_doubt && disk.listed_at < disk.since;
+    // After a fault, the earlier number may cover only the other disks.
+    let knows_earlier_number = node.disk_fault().is_none() && disk.chunks_before >= MIN_LOST_CHUNKS;
+    if is_first_inventory && knows_earlier_number {
         stored.total().min(disk.chunks_before)
     } else {
         stored.total()
-    };
-    let still_missing = || disk.lost_since().and(absent.missing_if_most_of(absent.total()));
-    // An inventory during the loss may have left too few copies to decide by.
-    let all = stored.total() + absent.total();
-    let is_rest = stored.missing > 0 && stored.found + absent.found == 0 && all >= MIN_LOST_CHUNKS;
-    stored
-        .missing_if_most_of(had + absent.found)
-        .or_else(still_missing)
-        .or_else(|| is_rest.then_some(all))
+    }
+}
+
+/// Returns true if more than 90 % are missing, of enough chunks to tell.
+const fn is_nearly_all(missing: u64, all: u64) -> bool {
+    all >= MIN_LOST_CHUNKS && missing * 10 > all * 9
 }
 
 #[cfg(test)]

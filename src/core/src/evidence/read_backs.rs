@@ -93,7 +93,7 @@ impl ReadBacks {
             {
                 if view.tasks.contains_key(&(reader.clone(), chunk.clone())) {
                     return true;
-                } else if node.disk.reach.complaint_of(Reach::digest(reader)).is_none() {
+                } else if node.reach.complaint_of(Reach::digest(reader)).is_none() {
                     return false;
                 }
             }

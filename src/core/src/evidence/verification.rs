@@ -118,7 +118,7 @@ pub fn address_sharers<'a>(nodes: impl Iterator<Item = NodeLiveness<'a>>) -> BTr
     for group in by_address.values() {
         let Some(owner) = group
             .iter()
-            .min_by_key(|node| (node.row.disk.reach.failures, node.row.registered_at))
+            .min_by_key(|node| (node.row.reach.failures, node.row.registered_at))
         else {
             continue;
         };
@@ -128,7 +128,7 @@ pub fn address_sharers<'a>(nodes: impl Iterator<Item = NodeLiveness<'a>>) -> BTr
         };
         let shares = |node: &&NodeLiveness<'a>| {
             node.id != owner.id
-                && (node.row.disk.reach.shares_address || outlived(owner, node) && outlived(node, owner))
+                && (node.row.reach.shares_address || outlived(owner, node) && outlived(node, owner))
         };
         sharers.extend(group.iter().filter(shares).map(|node| node.id));
     }

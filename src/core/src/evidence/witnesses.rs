@@ -41,9 +41,8 @@ pub struct Witnesses {
 impl Witnesses {
     /// Collects the complaints about `all` nodes.
     pub fn of<'a>(all: impl Iterator<Item = NodeLiveness<'a>>, nodes: &impl NodeLookup) -> Self {
-        let accused = all.filter(|node| {
-            node.row.serves_reads() && node.row.disk.reach.complaints.iter().any(Option::is_some)
-        });
+        let accused = all
+            .filter(|node| node.row.serves_reads() && node.row.reach.complaints.iter().any(Option::is_some));
         let accused: Vec<_> = accused.collect();
         let mut this = Self::default();
         if accused.is_empty() {
@@ -51,14 +50,13 @@ impl Witnesses {
         }
         for id in nodes.verifiers() {
             if let Some(row) = nodes.node(id).filter(|row| row.serves_reads()) {
-                this.is_any_readable |= row.disk.reach.failures == 0;
+                this.is_any_readable |= row.reach.failures == 0;
                 this.running
                     .insert(Reach::digest(id), (id.clone(), DomainPath::of(&row.capabilities)));
             }
         }
         for NodeLiveness { id, row, .. } in accused {
             for complaint in row
-                .disk
                 .reach
                 .complaints
                 .iter()
@@ -72,7 +70,7 @@ impl Witnesses {
                     .entry(id.clone())
                     .or_default()
                     .push(from.clone());
-                if !row.disk.reach.is_accused() {
+                if !row.reach.is_accused() {
                     this.unreliable.insert(from.clone());
                 }
                 this.links.push(BrokenLink {
@@ -98,7 +96,7 @@ impl Witnesses {
 
     /// Returns the running witnesses whose last read from a node has failed.
     pub fn complaints<'a>(&'a self, node: &'a NodeRow) -> impl Iterator<Item = (&'a NodeId, &'a Complaint)> {
-        let complaints = node.disk.reach.complaints.iter().flatten();
+        let complaints = node.reach.complaints.iter().flatten();
         complaints.filter_map(|known| Some((&self.running.get(&known.witness)?.0, known)))
     }
 
@@ -116,7 +114,7 @@ impl Witnesses {
             .map(|(digest, (other, place))| {
                 let nearness = Reverse(domain.levels_shared_with(place));
                 (
-                    node.disk.reach.reader != Some(*digest),
+                    node.reach.reader != Some(*digest),
                     self.unreliable.contains(other),
                     nearness,
                     digest ^ own,
@@ -141,7 +139,7 @@ impl Witnesses {
     pub fn verdict(&self, id: &NodeId, node: &NodeRow, nodes: &impl NodeLookup) -> Option<bool> {
         let failed = self.failed_readers(id);
         if failed.is_empty()
-            || !node.disk.reach.is_accused()
+            || !node.reach.is_accused()
             || !self.panel(id, node).iter().all(|one| failed.contains(one))
         {
             return None;
@@ -151,7 +149,7 @@ impl Witnesses {
         let accused_back = |witness| {
             nodes
                 .node(witness)
-                .filter(|row| row.disk.reach.complaint_of(Reach::digest(id)).is_some())
+                .filter(|row| row.reach.complaint_of(Reach::digest(id)).is_some())
         };
         let is_cut_off = failed
             .iter()

@@ -64,7 +64,7 @@ pub(super) fn assess(facts: &Facts<'_>) -> NodeFindings {
 
 /// Returns true if a node has failed to read from itself. Without chunks it cannot try again, so that no longer counts.
 pub(super) fn fails_self_test(node: &NodeLiveness<'_>) -> bool {
-    node.row.disk.reach.fails_self_test && node.has_chunks != Some(false)
+    node.row.reach.fails_self_test && node.has_chunks != Some(false)
 }
 
 /// Returns true if a registered node has used most of its capacity. That is no [`Problem`] while others have space.
@@ -93,7 +93,7 @@ fn problems_of(node: &NodeRow, nodes: &NodeMap, may_be_gone: bool) -> Vec<Proble
     if node.seems_to_sleep(nodes.now) {
         kinds.push(ProblemKind::NodesKeepReturning);
     }
-    match disk.terms.traffic {
+    match node.terms.traffic {
         Traffic::Plenty => {}
         Traffic::Reserve => kinds.push(ProblemKind::NodesInReserve),
         Traffic::Exhausted { .. } => kinds.push(ProblemKind::NodesOutOfTraffic),
@@ -114,7 +114,7 @@ fn problems_of(node: &NodeRow, nodes: &NodeMap, may_be_gone: bool) -> Vec<Proble
         return kinds;
     }
 
-    if disk.reach.shares_address {
+    if node.reach.shares_address {
         kinds.push(ProblemKind::SharedAddress);
     } else if node.is_unreachable() {
         kinds.push(ProblemKind::NodesUnreachable);
@@ -122,7 +122,7 @@ fn problems_of(node: &NodeRow, nodes: &NodeMap, may_be_gone: bool) -> Vec<Proble
     if disk.shared_at.is_some() {
         kinds.push(ProblemKind::SharedId);
     }
-    let has_failed_a_read = disk.reach.is_accused() && !node.is_unreachable();
+    let has_failed_a_read = node.reach.is_accused() && !node.is_unreachable();
     let lacks_evidence = may_be_gone || disk.evidence == DiskEvidence::Missing;
     if disk.needs_inventory || has_failed_a_read || lacks_evidence && node.kind().can_be_verified() {
         kinds.push(ProblemKind::NodesInDoubt);
@@ -152,9 +152,9 @@ fn failed_at(node: NodeLiveness<'_>, inactive_after: Millis) -> Option<Timestamp
         }
         ObservedState::Active => {
             let causes = [
-                disk.reach.unreachable_since,
+                node.row.reach.unreachable_since,
                 disk.lost_since(),
-                disk.terms.exhausted_since(),
+                node.row.terms.exhausted_since(),
             ];
             causes.into_iter().flatten().min()
         }
@@ -187,7 +187,7 @@ fn broken_links(nodes: &NodeMap) -> Problem {
     let blames_link = |link: &&BrokenLink| {
         nodes
             .node(&link.to)
-            .is_some_and(|node| !node.is_unreachable() || node.disk.reach.is_in_dispute())
+            .is_some_and(|node| !node.is_unreachable() || node.reach.is_in_dispute())
     };
     let all_links = nodes.witnesses().broken_links();
     let links: Vec<BrokenLink> = all_links.iter().filter(blames_link).cloned().collect();

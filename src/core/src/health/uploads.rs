@@ -204,7 +204,7 @@ impl<'a> Targets<'a> {
             .collect();
         targets.tested = targets.count_up_to_two(|id| !untested.contains(id));
         // Placement uses these as a last resort, in case that their witnesses are wrong.
-        let is_disputed = |id: &NodeId| nodes.node(id).is_some_and(|node| node.disk.reach.is_in_dispute());
+        let is_disputed = |id: &NodeId| nodes.node(id).is_some_and(|node| node.reach.is_in_dispute());
         targets.undisputed = targets.count_up_to_two(|id| !is_disputed(id));
         targets
     }
@@ -285,10 +285,10 @@ impl<'a> Targets<'a> {
 /// Only a chunk of a file can test an address. If a node has one, the test follows its start at once.
 fn is_untested(node: &NodeLiveness<'_>, facts: &Facts<'_>) -> bool {
     let disk = &node.row.disk;
-    let is_overdue = disk.reach.is_untested()
+    let is_overdue = node.row.reach.is_untested()
         && facts.nodes.verifiers().len() > 1
         && facts.nodes.now.since(disk.since) > facts.settings.node_inactive_after;
-    let cannot_be_tested = disk.reach.failures > 0 && node.has_chunks != Some(true);
+    let cannot_be_tested = node.row.reach.failures > 0 && node.has_chunks != Some(true);
     is_overdue || cannot_be_tested
 }
 

@@ -140,8 +140,7 @@ impl Candidate {
             unfit: unfit(node)
                 .or_else(|| node.disk.shared_at.map(|_| Exclusion::SharedId))
                 .or_else(|| {
-                    (node.is_unreachable() && !node.disk.reach.is_in_dispute())
-                        .then_some(Exclusion::Unreachable)
+                    (node.is_unreachable() && !node.reach.is_in_dispute()).then_some(Exclusion::Unreachable)
                 }),
             domain: DomainPath::of(&node.capabilities),
             capacity,
@@ -149,11 +148,11 @@ impl Candidate {
             free: free.minus(reserved),
             load: load(&stats),
             is_held: node.contact.is_held(now),
-            is_contested: node.disk.reach.is_in_dispute(),
+            is_contested: node.reach.is_in_dispute(),
             is_foreign: node.disk.foreign_since.is_some(),
             kind: node.kind(),
             has_disk_fault: node.disk_fault().is_some(),
-            terms: node.disk.terms,
+            terms: node.terms,
         }
     }
 
@@ -212,7 +211,7 @@ const fn unfit(node: &NodeRow) -> Option<Exclusion> {
             Some(Exclusion::Inactive)
         }
         (DesiredState::Draining(_), ObservedState::Active) => Some(Exclusion::Draining),
-        (DesiredState::InService, ObservedState::Active) => match node.disk.terms.traffic {
+        (DesiredState::InService, ObservedState::Active) => match node.terms.traffic {
             Traffic::Plenty => None,
             Traffic::Reserve | Traffic::Exhausted { .. } => Some(Exclusion::ShortOfTraffic),
         },
@@ -241,7 +240,7 @@ mod tests {
             desired: DesiredState::InService,
             observed: ObservedState::Active,
             contact: Contact::default(),
-            disk: crate::row::DiskState::default(),
+            ..NodeRow::default()
         }
     }
 

@@ -1,6 +1,6 @@
 //! Determines which copies a chunk lacks.
 
-use crate::copies::{NodeLookup, Reason, Standing, strength_by};
+use crate::copies::{NodeLookup, Reason, Standing, drains_verifiable_copy, strength_by};
 use crate::id::NodeId;
 use crate::placement::PRESENT_COPIES;
 use crate::row::{ChunkCopy, ChunkRow, CopyState, DesiredState, NodeRow, NodeStatus, TaskReason};
@@ -145,22 +145,20 @@ pub fn assess(
 
 /// Returns the time since when a node cannot be read.
 fn away_since(node: &NodeRow) -> Option<Timestamp> {
-    let disk = &node.disk;
     let causes = [
         node.silent_since(),
-        disk.terms.exhausted_since(),
-        disk.reach.unreachable_since,
+        node.terms.exhausted_since(),
+        node.reach.unreachable_since,
     ];
     causes.into_iter().flatten().min()
 }
 
 /// Like [`away_since`], without the time that the node's owner may take. Each cause has its own excuse, and the first to run out counts.
 fn overdue_since(node: &NodeRow, max_away: Millis) -> Option<Timestamp> {
-    let disk = &node.disk;
     let causes = [
         node.asleep_until(max_away).max(node.silent_since()),
-        disk.terms.exhausted_since().map(|since| since.plus(max_away)),
-        disk.reach.unreachable_since,
+        node.terms.exhausted_since().map(|since| since.plus(max_away)),
+        node.reach.unreachable_since,
     ];
     causes.into_iter().flatten().min()
 }

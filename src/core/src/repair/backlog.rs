@@ -20,7 +20,7 @@ use crate::copies::{NodeLookup, Standing};
 use crate::engine::ScanCursor;
 use crate::event::{Change, ChunkChanged, TaskChanged};
 use crate::id::{ChunkId, NodeId};
-use crate::row::{ChunkRow, CopyState, DiskState, NodeRow, Reach};
+use crate::row::{ChunkRow, CopyState, DiskState, NodeRow};
 use crate::units::{Millis, Timestamp};
 use balance::Balance;
 use node_scans::NodeScans;
@@ -497,11 +497,6 @@ fn affects_chunks(old: &NodeRow, new: &NodeRow) -> bool {
         last_removal: 0,
         replaced_at: None,
         needs_inventory: false,
-        reach: Reach {
-            unreachable_since: row.disk.reach.unreachable_since,
-            is_contested: row.disk.reach.is_contested,
-            ..Reach::default()
-        },
         ..row.disk
     };
     if std::ptr::eq(old, new) {
@@ -510,5 +505,10 @@ fn affects_chunks(old: &NodeRow, new: &NodeRow) -> bool {
     old.desired != new.desired
         || old.observed != new.observed
         || old.capabilities != new.capabilities
+        || old.routing != new.routing
+        || old.terms != new.terms
+        || old.was_decommissioned != new.was_decommissioned
+        || old.reach.unreachable_since != new.reach.unreachable_since
+        || old.reach.is_contested != new.reach.is_contested
         || relevant_disk(old) != relevant_disk(new)
 }

@@ -168,7 +168,7 @@ fn silent_nodes(
         .iter()
         .enumerate()
         .filter_map(|(index, node)| match node.outage(policy) {
-            Some((since, false)) if since > now && node.row.disk.terms.may_sleep() => None,
+            Some((since, false)) if since > now && node.row.terms.may_sleep() => None,
             Some((since, false)) => Some((since, index)),
             Some((_, true)) | None => None,
         });
@@ -179,7 +179,7 @@ fn silent_nodes(
         let late = nodes.filter(|(_, node)| {
             node.is_late(now, policy.late_after)
                 && node.row.status() != NodeStatus::Maintenance
-                && !node.row.disk.terms.may_sleep()
+                && !node.row.terms.may_sleep()
         });
         silent.extend(late.map(|(index, _)| (now, index)));
     }
@@ -255,7 +255,7 @@ mod tests {
                         desired: DesiredState::InService,
                         observed: ObservedState::Active,
                         contact: Contact::default(),
-                        disk: crate::row::DiskState::default(),
+                        ..NodeRow::default()
                     };
                     nodes.insert(format!("{zone}-{number}").into(), (row, at(1_000)));
                 }

@@ -4,7 +4,7 @@ use super::RepairPolicy;
 use crate::copies::{Layout, NodeLookup};
 use crate::id::{ChunkId, NodeId, Stage};
 use crate::placement::{PlacementPolicy, Topology, steady_copies};
-use crate::row::{ChunkRow, Form, MAX_CODED_CHUNK, NodeRow, PARITY_SHARDS};
+use crate::row::{ChunkRow, Form, MAX_CODED_CHUNK, NodeRow, PARITY_SHARDS, Shard};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Reason why a chunk has whole copies although a policy asks for shards.
@@ -85,7 +85,7 @@ pub struct CodingRules {
 
 /// Returns true if a node may get new shards, provided that it has space.
 pub fn can_take_shards(node: &NodeRow) -> bool {
-    node.handles_shards() && node.accepts_copies() && !node.disk.terms.may_sleep()
+    node.handles_shards() && node.accepts_copies() && !node.terms.may_sleep()
 }
 
 impl CodingRules {
@@ -164,7 +164,7 @@ impl CodingRules {
                 && !topology.has_room_to_split(id, Shard::size(layout.data, row.size));
             match nodes.node(id) {
                 Some(node) if !node.handles_shards() => return Err(CodingObstacle::OldHolder(id.clone())),
-                Some(node) if node.disk.terms.may_sleep() => {
+                Some(node) if node.terms.may_sleep() => {
                     return Err(CodingObstacle::SleepingHolder(id.clone()));
                 }
                 Some(node) if node.accepts_copies() && node.justifies_deletion(row.created_at) => {

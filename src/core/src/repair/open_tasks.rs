@@ -154,8 +154,8 @@ fn is_throttled_copy(task: &TaskRow, node: &NodeId, nodes: &NodeMap, now: Timest
     let target = nodes
         .node(node)
         .filter(|_| TaskClass::from(task.reason) > TaskClass::FewCopies);
-    let sending = source.map(|source| source.disk.terms.time_to_send(task.size));
-    let receiving = target.map(|target| target.disk.terms.time_to_receive(task.size));
+    let sending = source.map(|source| source.terms.time_to_send(task.size));
+    let receiving = target.map(|target| target.terms.time_to_receive(task.size));
     task.kind == TaskKind::Replicate
         && task.attempt < MAX_SLOW_ATTEMPTS
         && nodes.is_active(node)

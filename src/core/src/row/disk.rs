@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{HeartbeatRow, Reach, Terms};
+use super::HeartbeatRow;
 use crate::Context;
 use crate::units::{Millis, Timestamp};
 
@@ -26,7 +26,7 @@ const LOST_SHARE: u64 = 10;
 ///
 /// Storage nodes confirm each copy only once. After a restart the disk may be another one, or not mounted. So until there
 /// is new evidence, the copies on it do not justify the deletion of others.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DiskState {
     /// Time of the last start, as noticed. Reports after this time describe the current disk.
     pub since: Timestamp,
@@ -41,32 +41,17 @@ pub struct DiskState {
     /// Time of the start before the last one, by the uptime that the node reported.
     pub previous_start: Option<Timestamp>,
     /// Sequence number of the latest report of a removal. Reports of the current process up to this one are outdated.
-    #[serde(default, rename = "last_removal@7")]
     pub last_removal: u64,
     /// Start of the last complete inventory.
-    #[serde(default, rename = "listed_at@7")]
     pub listed_at: Timestamp,
     /// The node is told to register again, which makes it send an inventory.
-    #[serde(default, rename = "needs_inventory@7")]
     pub needs_inventory: bool,
     /// Time at which the node came from another cluster, or last reported chunks from there; until an operator approves deletions.
-    #[serde(default, rename = "foreign_since@7")]
     pub foreign_since: Option<Timestamp>,
-    /// Whether others can read from the node.
-    #[serde(default, rename = "reach@7")]
-    pub reach: Reach,
     /// Time of a loss that began before the last start. With [`DiskEvidence::Missing`], the disk may have returned since.
-    #[serde(default, rename = "earlier_loss@14")]
     pub earlier_loss: Option<Timestamp>,
     /// Last time at which the node was inactive, and all its chunks were healthy without it.
-    #[serde(default, rename = "replaced_at@15")]
     pub replaced_at: Option<Timestamp>,
-    /// The node was still running after its decommission, and no operator has changed its state since.
-    #[serde(default, rename = "was_decommissioned@15")]
-    pub was_decommissioned: bool,
-    /// The owner's conditions for the use of the copies.
-    #[serde(default, rename = "terms@16")]
-    pub terms: Terms,
 }
 
 /// Evidence for the copies that a node confirmed before its last start.

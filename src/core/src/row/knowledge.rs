@@ -1,20 +1,10 @@
 //! The replicas, CAs and backup that a storage node has reported.
-//!
-//! They are stored among its capabilities, so both engines and `node show` handle them without knowing them.
-
-use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::NodeRow;
 use super::capability::FOLLOWS;
 use crate::units::{ByteSize, Timestamp};
-
-const REPLICAS: &str = "known-replicas";
-const AUTHORITIES: &str = "known-cas";
-const ISSUER: &str = "certificate-ca";
-const BACKUP: &str = "kept-backup";
-const NEWER_BACKUP: &str = "newer-backup-of";
 
 /// A node's knowledge of its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,88 +40,21 @@ impl NodeRow {
         self.capabilities.contains_key(FOLLOWS)
     }
 
-    /// Returns the last report of the node; `None` if it has sent none.
-    pub fn knowledge(&self) -> Option<Knowledge> {
-        let list = |key| {
-            Some(
-                self.recorded(key)?
-                    .split_whitespace()
-                    .map(str::to_owned)
-                    .collect(),
-            )
-        };
-        Some(Knowledge {
-            replicas: list(REPLICAS)?,
-            authorities: list(AUTHORITIES)?,
-            issuer: self.recorded(ISSUER)?.to_owned(),
-            backup: self.kept_backup(),
-            newer_backup_of: self.newer_backup_of(),
-        })
-    }
-
     /// Returns [`Knowledge::newer_backup_of`] from the last report of the node.
     pub fn newer_backup_of(&self) -> Option<u64> {
-        self.recorded(NEWER_BACKUP)?.parse().ok()
+        self.knowledge.as_ref()?.newer_backup_of
     }
 
     /// Returns the backup in the last report of the node.
     pub fn kept_backup(&self) -> Option<KeptBackup> {
-        let mut numbers = self
-            .recorded(BACKUP)?
-            .split(' ')
-            .map(|number| number.parse().ok());
-        Some(KeptBackup {
-            created_at: Timestamp::from_millis(numbers.next()??),
-            current_at: Timestamp::from_millis(numbers.next()??),
-            size: ByteSize::new(numbers.next()??),
-            key: numbers.next()??,
-        })
-    }
-
-    /// Other nodes may use the same keys for their own purposes.
-    fn recorded(&self, key: &str) -> Option<&str> {
-        if !self.follows_cluster() {
-            return None;
-        }
-        self.capabilities.get(key).map(String::as_str)
+        self.knowledge.as_ref()?.backup
     }
 
     /// Replaces the report of a node that follows the cluster.
-    pub(crate) fn set_knowledge(&mut self, knowledge: Option<&Knowledge>) {
-        if !self.follows_cluster() {
-            return;
-        }
-        for key in [REPLICAS, AUTHORITIES, ISSUER, BACKUP, NEWER_BACKUP] {
-            self.capabilities.remove(key);
-        }
-        if let Some(knowledge) = knowledge {
-            knowledge.write(&mut self.capabilities);
-        }
-    }
-}
-
-impl Knowledge {
-    fn write(&self, capabilities: &mut BTreeMap<String, String>) {
-        capabilities.insert(REPLICAS.to_owned(), self.replicas.join(" "));
-        capabilities.insert(AUTHORITIES.to_owned(), self.authorities.join(" "));
-        capabilities.insert(ISSUER.to_owned(), self.issuer.clone());
-        if let Some(cluster) = self.newer_backup_of {
-            capabilities.insert(NEWER_BACKUP.to_owned(), cluster.to_string());
-        }
-        if let Some(KeptBackup {
-            created_at,
-            current_at,
-            size,
-            key,
-        }) = self.backup
-        {
-            let text = format!(
-                "{} {} {} {key}",
-                created_at.as_millis(),
-                current_at.as_millis(),
-                size.get()
-            );
-            capabilities.insert(BACKUP.to_owned(), text);
+    pub(crate) fn set_knowledge(&mut self, knowledge: Option<Box<Knowledge>>) {
+        if self.follows_cluster() {
+            self.forget_knowledge_texts();
+            self.knowledge = knowledge;
         }
     }
 }

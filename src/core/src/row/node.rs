@@ -5,21 +5,26 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::capability::{DISK_FAULT, INCARNATION, SHARDS};
+use super::route::Routing;
+use super::stored::StoredNode;
 use super::{
-    AfterDrain, ChunkRow, Contact, CopyState, DiskEvidence, DiskFault, DiskState, Drain, NodeKind, Traffic,
+    AfterDrain, ChunkRow, Contact, CopyState, DiskEvidence, DiskFault, DiskState, Drain, Knowledge, NodeKind,
+    Reach, Terms, Traffic,
 };
 use crate::Context;
 use crate::status::NodeStatus;
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// A registered storage node. An unregistered node keeps its row as a tombstone and must register again.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredNode", into = "StoredNode")]
 pub struct NodeRow {
     /// Addresses of the node, the most widely reachable one first.
     pub addresses: Vec<String>,
     /// Total capacity.
     pub capacity: ByteSize,
     /// Properties that the node reports. `region`, `zone`, `rack` and `host` name its failure domains.
+    /// State that has a field of its own is only in [`Self::listed_capabilities`].
     pub capabilities: BTreeMap<String, String>,
     /// Time of the first registration of this id.
     pub registered_at: Timestamp,
@@ -30,14 +35,24 @@ pub struct NodeRow {
     /// History of its silences, for flap damping.
     pub contact: Contact,
     /// Evidence about the copies on its disk.
-    #[serde(default, rename = "disk@2")]
     pub disk: DiskState,
+    /// Evidence that others can read from it.
+    pub reach: Reach,
+    /// Its own account of its addresses.
+    pub routing: Routing,
+    /// The owner's conditions for its use.
+    pub terms: Terms,
+    /// Its last report of the replicas, CAs and backup that it has; `None` if it has sent none.
+    pub knowledge: Option<Box<Knowledge>>,
+    /// The node was still running after its decommission, and no operator has changed its state since.
+    pub was_decommissioned: bool,
 }
 
 /// State that an operator or the node itself asked for.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DesiredState {
     /// The node stores chunks.
+    #[default]
     InService,
     /// The node is left alone until a given time: its silence starts no repair, and it gets no new chunks.
     Maintenance {
@@ -59,9 +74,10 @@ pub enum DesiredState {
 }
 
 /// State derived from a node's heartbeats.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ObservedState {
     /// Its last heartbeat is recent.
+    #[default]
     Active,
     /// It was silent for too long.
     Inactive {
@@ -94,7 +110,7 @@ impl NodeRow {
 
     /// Returns true if the node has used up its monthly traffic, and refuses all reads.
     pub const fn is_exhausted(&self) -> bool {
-        self.disk.terms.exhausted_since().is_some()
+        self.terms.exhausted_since().is_some()
     }
 
     /// Returns true if the node is inactive, and an operator does not expect it back.
@@ -110,7 +126,7 @@ impl NodeRow {
 
     /// Returns true if new copies may be placed on the node.
     pub const fn accepts_copies(&self) -> bool {
-        matches!(self.status(), NodeStatus::Active) && matches!(self.disk.terms.traffic, Traffic::Plenty)
+        matches!(self.status(), NodeStatus::Active) && matches!(self.terms.traffic, Traffic::Plenty)
     }
 
     /// Returns true if stored copies on the node count towards the target: it is in service and sends heartbeats, or it
@@ -139,7 +155,7 @@ impl NodeRow {
 
     /// Returns what happens to a draining node if it is empty now.
     pub fn after_drain(&self) -> Option<AfterDrain> {
-        let has_left = self.disk.was_decommissioned && self.observed != ObservedState::Active;
+        let has_left = self.was_decommissioned && self.observed != ObservedState::Active;
         self.drain()
             .map(|drain| if has_left { AfterDrain::Remove } else { drain.then })
     }
@@ -223,7 +239,7 @@ impl NodeRow {
 
     /// Returns true if others cannot read from the node at its address.
     pub const fn is_unreachable(&self) -> bool {
-        self.disk.reach.unreachable_since.is_some()
+        self.reach.unreachable_since.is_some()
     }
 
     /// Returns true if the disk is lost, and no inventory will say which copies are. A restart must not hide that.
@@ -318,7 +334,7 @@ mod tests {
             desired,
             observed,
             contact: Contact::default(),
-            disk: crate::row::DiskState::default(),
+            ..NodeRow::default()
         }
     }
 

@@ -1,8 +1,11 @@
 //! The addresses of a node, with the evidence about each of them.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 
-use super::capability::{ADDRESS_CHECKS, JOINED, PUBLIC_IP, RELAY_PREFIX};
+use serde::{Deserialize, Serialize};
+
+use super::capability::JOINED;
 use super::{NodeRow, Sighting};
 
 /// The network that a machine is in. Machines at one site share a router.
@@ -46,7 +49,7 @@ pub fn is_encrypted(address: &str) -> bool {
 }
 
 /// The result of a handshake at an address, as the node reports it. The coordinator makes it, or at a relay the node itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Check {
     /// It succeeded, and the host has a public IPv4 address.
     Public,
@@ -56,6 +59,17 @@ pub enum Check {
     Failed,
     /// There was none.
     Untested,
+}
+
+/// A node's own account of its addresses.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Routing {
+    /// The check of each address, in their order; `None` if the node has none made.
+    pub checks: Option<Vec<Check>>,
+    /// The IP address from which it connects, unless the replicas see a private one.
+    pub public_ip: Option<IpAddr>,
+    /// The `host:port` of each relay, by the position of the address that belongs to it.
+    pub relays: BTreeMap<usize, String>,
 }
 
 /// One address of a node.
@@ -123,7 +137,7 @@ pub struct Directions<'n> {
 impl NodeRow {
     /// Returns true if the node says where it is, and which of its addresses work.
     pub fn reports_routes(&self) -> bool {
-        self.capabilities.contains_key(ADDRESS_CHECKS) && self.kind().verifies()
+        self.routing.checks.is_some() && self.kind().verifies()
     }
 
     /// Returns true if the node has joined with an invitation, so that TLS proves its id at any address.
@@ -146,22 +160,13 @@ impl NodeRow {
 
     /// Returns the addresses in the order in which they were registered.
     pub fn routes(&self) -> impl Iterator<Item = Route<'_>> {
-        let checks = self.capabilities.get(ADDRESS_CHECKS);
-        let mut checks = checks.map_or("", String::as_str).split(' ');
+        let checks = self.routing.checks.as_deref().unwrap_or_default();
         let addresses = self.client_addresses().iter().enumerate();
         addresses.map(move |(position, address)| Route {
             address,
-            relay: self
-                .capabilities
-                .get(&format!("{RELAY_PREFIX}{position}"))
-                .map(String::as_str),
-            check: match checks.next() {
-                Some("public") => Check::Public,
-                Some("reached") => Check::Reached,
-                Some("failed") => Check::Failed,
-                _ => Check::Untested,
-            },
-            sighting: self.disk.reach.sightings.get(position).copied().flatten(),
+            relay: self.routing.relays.get(&position).map(String::as_str),
+            check: checks.get(position).copied().unwrap_or(Check::Untested),
+            sighting: self.reach.sightings.get(position).copied().flatten(),
         })
     }
 
@@ -170,8 +175,7 @@ impl NodeRow {
         if !self.reports_routes() {
             return self.routes().next()?.ip().map(Site::of);
         }
-        let public_ip = self.capabilities.get(PUBLIC_IP).and_then(|ip| ip.parse().ok());
-        Some(public_ip.map_or(Site::Internal, Site::of))
+        Some(self.routing.public_ip.map_or(Site::Internal, Site::of))
     }
 
     /// Returns true if a read by this node shows that `other` can be reached from outside its site.

@@ -1,10 +1,8 @@
 //! The terms on which an owner lends a node: when it may be away, and how much it transfers.
 
-use std::collections::BTreeMap;
-
 use serde::{Deserialize, Serialize};
 
-use super::capability::{AWAY_FOR, DOWNLOAD_RATE, TRAFFIC, TRAFFIC_EXHAUSTED, TRAFFIC_RESERVE, UPLOAD_RATE};
+use super::capability::{AWAY_FOR, DOWNLOAD_RATE, UPLOAD_RATE};
 use super::{DesiredState, NodeRow, ObservedState};
 use crate::Context;
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -17,8 +15,6 @@ const HABIT_GAP: Millis = Millis::from_seconds(7 * 24 * 3_600);
 const HABIT: u8 = 3;
 
 /// What a node's owner has declared and done.
-///
-/// Rules read this instead of the capabilities. Replicas of earlier releases ignore those, and must reach the same decisions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     /// Time for which the node may be silent, before the operator's limit applies.
@@ -50,28 +46,39 @@ pub enum Traffic {
     },
 }
 
+/// [`Traffic`] as the node reports it, without a time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Allowance {
+    /// See [`Traffic::Plenty`].
+    #[default]
+    Plenty,
+    /// See [`Traffic::Reserve`].
+    Reserve,
+    /// See [`Traffic::Exhausted`].
+    Exhausted,
+}
+
 impl Terms {
-    /// Returns these terms with what the capabilities declare, if the data version can store that. Invalid values declare nothing.
+    /// Returns the allowance that the node has last reported.
+    pub const fn allowance(&self) -> Allowance {
+        match self.traffic {
+            Traffic::Plenty => Allowance::Plenty,
+            Traffic::Reserve => Allowance::Reserve,
+            Traffic::Exhausted { .. } => Allowance::Exhausted,
+        }
+    }
+
+    /// Returns the terms after the node has reported an allowance. A repeated report does not renew the wait for the node.
     #[must_use]
-    pub fn declared(self, capabilities: &BTreeMap<String, String>, context: &Context) -> Self {
-        if !context.honours_terms() {
-            return self;
-        }
-        let number = |key| capabilities.get(key)?.parse().ok().filter(|number| *number > 0);
-        let traffic = match capabilities.get(TRAFFIC).map(String::as_str) {
-            Some(TRAFFIC_RESERVE) => Traffic::Reserve,
-            Some(TRAFFIC_EXHAUSTED) => Traffic::Exhausted {
-                since: self.exhausted_since().unwrap_or(context.now),
+    pub fn with_allowance(self, allowance: Allowance, now: Timestamp) -> Self {
+        let traffic = match allowance {
+            Allowance::Plenty => Traffic::Plenty,
+            Allowance::Reserve => Traffic::Reserve,
+            Allowance::Exhausted => Traffic::Exhausted {
+                since: self.exhausted_since().unwrap_or(now),
             },
-            _ => Traffic::Plenty,
         };
-        Self {
-            away_for: number(AWAY_FOR).map(Millis::from_seconds),
-            upload_rate: number(UPLOAD_RATE),
-            download_rate: number(DOWNLOAD_RATE),
-            traffic,
-            ..self
-        }
+        Self { traffic, ..self }
     }
 
     /// Returns true if the node is expected to be away regularly.
@@ -109,15 +116,42 @@ fn transfer_time(size: ByteSize, rate: Option<u64>) -> Millis {
 }
 
 impl NodeRow {
+    /// Returns the terms with what the capabilities declare, if the data version can store that. Invalid values declare nothing.
+    pub fn declared_terms(&self, context: &Context) -> Terms {
+        if !context.honours_terms() {
+            return self.terms;
+        }
+        let number = |key| {
+            self.capabilities
+                .get(key)?
+                .parse()
+                .ok()
+                .filter(|number| *number > 0)
+        };
+        let allowance = Allowance::named_in(&self.capabilities).unwrap_or(self.terms.allowance());
+        Terms {
+            away_for: number(AWAY_FOR).map(Millis::from_seconds),
+            upload_rate: number(UPLOAD_RATE),
+            download_rate: number(DOWNLOAD_RATE),
+            ..self.terms.with_allowance(allowance, context.now)
+        }
+    }
+
+    /// Lets the [declared terms](Self::declared_terms) take effect.
+    pub(crate) fn adopt_declared_terms(&mut self, context: &Context) {
+        self.terms = self.declared_terms(context);
+        self.forget_repeated_texts();
+    }
+
     /// Returns true if the node is in a maintenance that it has announced itself.
     pub const fn is_paused(&self) -> bool {
-        matches!(self.desired, DesiredState::Maintenance { .. }) && self.disk.terms.is_own_request
+        matches!(self.desired, DesiredState::Maintenance { .. }) && self.terms.is_own_request
     }
 
     /// Returns the time until which the silence of a node is expected, because of its owner's sleep or pause. `limit` is the operator's.
     pub fn asleep_until(&self, limit: Millis) -> Option<Timestamp> {
         let since = self.silent_since().filter(|_| !self.is_written_off())?;
-        let sleep_ends = self.disk.terms.away_for.map(|span| since.plus(span));
+        let sleep_ends = self.terms.away_for.map(|span| since.plus(span));
         let until = match self.desired {
             DesiredState::InService | DesiredState::Draining(_) => sleep_ends,
             DesiredState::Maintenance { until } if self.is_paused() => sleep_ends.max(Some(until)),
@@ -136,13 +170,13 @@ impl NodeRow {
 
     /// Returns true if the node keeps returning from long absences without having declared any sleep.
     pub fn seems_to_sleep(&self, now: Timestamp) -> bool {
-        let terms = &self.disk.terms;
+        let terms = &self.terms;
         terms.long_absences >= HABIT && !terms.may_sleep() && now.since(self.contact.since) <= HABIT_GAP
     }
 
     /// Returns the terms after a sign of life, which may end an absence.
     pub(crate) fn terms_on_contact(&self, inactive_after: Millis, context: &Context) -> Terms {
-        let mut terms = self.disk.terms;
+        let mut terms = self.terms;
         if let Some(since) = self.silent_since()
             && context.honours_terms()
             && self.desired == DesiredState::InService

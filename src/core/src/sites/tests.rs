@@ -21,8 +21,8 @@ fn internal(id: &str) -> TestNode {
 }
 
 fn seen(node: TestNode, position: usize, is_outside: bool) -> TestNode {
-    node.disk(|disk| {
-        disk.reach.note_sighting(
+    node.with(|row| {
+        row.reach.note_sighting(
             position,
             Sighting {
                 witness: 1,
@@ -97,7 +97,6 @@ fn witness_that_always_fails_does_not_keep_removing_the_evidence_of_others() {
     for (earlier_failures, is_kept) in [(0, false), (1, true)] {
         let mut reach = seen(closed("a").failed_reads("blind", earlier_failures), 0, true)
             .row
-            .disk
             .reach;
         reach.doubt_sightings(blind, true);
         assert_eq!(reach.sightings[0].is_some(), is_kept);

@@ -58,7 +58,7 @@ pub(crate) fn node_row(desired: DesiredState, observed: ObservedState) -> NodeRo
             held_until: time(60_001),
             last_silence: time(0),
         },
-        disk: zephyrfs_core::row::DiskState::default(),
+        ..NodeRow::default()
     }
 }
 

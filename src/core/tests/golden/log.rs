@@ -2,16 +2,19 @@
 
 use zephyrfs_core::command::{
     AbandonTasks, ApplyPolicies, AssignReplicas, AssignVerifications, Author, BeginUpload, ChangePolicy,
-    ChangeToken, ChunkPlan, ComposeFile, CopyPlan, DeleteCopies, DeleteFile, DeleteFileIf, DiscardFiles,
-    ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat, HeldChunk, Lifetimes,
-    LocationChange, NodeStateChange, PromoteFile, RecordHeartbeats, RecordInventory, RecordKnowledge,
-    RecordVerifications, RegisterFile, RegisterNode, ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks,
-    RevokeDeletions, SetNodeState, Source, StartDeletions, TaskRef, TokenChange, TrimCopies, TrimPlan,
-    UnregisterNode, UpdateChunkLocations, UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
+    ChangeToken, ChunkPlan, ComposeFile, ConnectivityReport, CopyPlan, DeleteCopies, DeleteFile,
+    DeleteFileIf, DiscardFiles, ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat,
+    HeldChunk, Lifetimes, LocationChange, NodeStateChange, PromoteFile, RecordConnectivity, RecordHeartbeats,
+    RecordInventory, RecordKnowledge, RecordVerifications, RegisterFile, RegisterNode, ReleaseChunks,
+    RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions, SetNodeState, Source, StartDeletions, TaskRef,
+    TokenChange, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, UpdateCluster, Verification,
+    VerificationPlan, WriteOffNodes,
 };
+use zephyrfs_core::row::route::Check;
 use zephyrfs_core::row::{
-    AfterDrain, Announcement, Attributes, Cause, DataSettings, DropRoom, FileKind, Fingerprint, Form,
-    KeptBackup, Knowledge, Link, LinkOperation, Metadata, NodeStatus, Shard, TaskKind, TaskReason, TokenKind,
+    AfterDrain, Allowance, Announcement, Attributes, Cause, Connectivity, DataSettings, DropRoom, FileKind,
+    Fingerprint, Form, KeptBackup, Knowledge, Link, LinkOperation, Metadata, NodeStatus, Shard, TaskKind,
+    TaskReason, TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{
@@ -245,6 +248,17 @@ golden!(commands, "command", Command {
             backup: Some(KeptBackup { created_at: time(1), current_at: time(2), size: ByteSize::new(3), key: 4 }),
             newer_backup_of: Some(5),
         },
+    }),
+    Command::RecordConnectivity(_) => Command::RecordConnectivity(RecordConnectivity {
+        reports: [Allowance::Plenty, Allowance::Reserve, Allowance::Exhausted].map(|allowance| ConnectivityReport {
+            node: node("n"),
+            incarnation: "7".to_owned(),
+            connectivity: Connectivity {
+                allowance,
+                checks: vec![Check::Public, Check::Reached, Check::Failed, Check::Untested],
+                public_ip: Some([203, 0, 113, 7].into()),
+            },
+        }).into(),
     }),
 });
 

@@ -1,11 +1,12 @@
 //! Encodings of stored rows and dumps.
 
 use zephyrfs_core::id::Stage;
+use zephyrfs_core::row::stored::StoredDisk;
 use zephyrfs_core::row::{
     AfterDrain, AppliedPolicies, Attributes, Cause, ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState,
-    DiskState, Fate, FileKind, FileRow, Fingerprint, Form, HeartbeatRow, History, NodeStatus, ObservedState,
-    PolicyRow, PolicySettings, Provenance, Reach, ReleaseRow, RepairControl, Reprieve, RequestRow, Row,
-    Shard, Sighting, TaskKind, TaskReason, TokenKind, TokenRow,
+    Fate, FileKind, FileRow, Fingerprint, Form, HeartbeatRow, History, NodeStatus, ObservedState, PolicyRow,
+    PolicySettings, Provenance, Reach, ReleaseRow, RepairControl, Reprieve, RequestRow, Row, Shard, Sighting,
+    TaskKind, TaskReason, TokenKind, TokenRow,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Response, Totals, Usage};
@@ -162,28 +163,28 @@ golden!(lost_chunks, "lost_chunk", ChunkRow {
     },
 });
 
-golden!(disk_states, "disk_state", DiskState {
-    DiskState { .. } => DiskState {
+golden!(disk_states, "disk_state", StoredDisk {
+    StoredDisk { .. } => StoredDisk {
         last_removal: 300,
         listed_at: time(1),
         needs_inventory: true,
         foreign_since: Some(time(2)),
         reach: Reach { failures: 3, failed_at: time(3), witness: 4, shares_address: true, unreachable_since: Some(time(5)), ..Reach::default() },
-        ..DiskState::default()
+        ..StoredDisk::default()
     },
 });
 
-golden!(complaints, "complaint", DiskState {
-    DiskState { .. } => DiskState {
+golden!(complaints, "complaint", StoredDisk {
+    StoredDisk { .. } => StoredDisk {
         reach: Reach { reader: Some(1), is_contested: true, fails_self_test: true, ..Reach::default() }.accused(2, Cause::Timeout, None, time(3)),
         replaced_at: Some(time(4)),
         was_decommissioned: true,
-        ..DiskState::default()
+        ..StoredDisk::default()
     },
 });
 
-golden!(terms, "terms", DiskState {
-    DiskState { .. } => DiskState {
+golden!(terms, "terms", StoredDisk {
+    StoredDisk { .. } => StoredDisk {
         terms: zephyrfs_core::row::Terms {
             away_for: Some(zephyrfs_core::units::Millis::new(1)),
             upload_rate: Some(2),
@@ -192,7 +193,7 @@ golden!(terms, "terms", DiskState {
             is_own_request: true,
             long_absences: 5,
         },
-        ..DiskState::default()
+        ..StoredDisk::default()
     },
 });
 
@@ -200,8 +201,8 @@ golden!(sightings, "sighting", Reach {
     Reach { .. } => Reach { sightings: [Some(Sighting { witness: 2, is_outside: true }); 8], is_confined: true, ..Reach::default() },
 });
 
-golden!(earlier_losses, "earlier_loss", DiskState {
-    DiskState { .. } => DiskState { earlier_loss: Some(time(1)), ..DiskState::default() },
+golden!(earlier_losses, "earlier_loss", StoredDisk {
+    StoredDisk { .. } => StoredDisk { earlier_loss: Some(time(1)), ..StoredDisk::default() },
 });
 
 golden!(cluster_rows, "cluster_row", ClusterRow {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{AfterDrain, Contact, DesiredState, DiskState, Drain, NodeRow, ObservedState};
+use zephyrfs_core::row::stored::{StoredDisk, StoredNode};
+use zephyrfs_core::row::{AfterDrain, Contact, DesiredState, Drain, NodeRow, ObservedState};
 use zephyrfs_core::units::ByteSize;
 
 use crate::columns::{TextEnum, Time, decode, encode, from_bigint, to_bigint, u32_from_bigint};
@@ -61,7 +62,7 @@ pub(crate) fn read(row: &PgRow) -> Result<NodeRow, StoreError> {
             written_off: row.try_get("written_off")?,
         },
     };
-    Ok(NodeRow {
+    let stored = StoredNode {
         addresses: from_json("addresses of a node", addresses)?,
         capacity: size(row.try_get("capacity_bytes")?)?,
         capabilities: from_json::<BTreeMap<_, _>>("capabilities of a node", capabilities)?,
@@ -76,9 +77,10 @@ pub(crate) fn read(row: &PgRow) -> Result<NodeRow, StoreError> {
         },
         disk: match row.try_get::<Option<&[u8]>, _>("disk")? {
             Some(disk) => decode("the disk of a node", disk)?,
-            None => DiskState::default(),
+            None => StoredDisk::default(),
         },
-    })
+    };
+    Ok(stored.into())
 }
 
 fn desired_state(row: &PgRow) -> Result<DesiredState, StoreError> {
@@ -154,7 +156,7 @@ pub(crate) fn put(
     statement.bind(each().map(|row| row.capacity.to_wire()).collect::<Vec<_>>())?;
     statement.bind(
         each()
-            .map(|row| to_json(&row.capabilities))
+            .map(|row| to_json(&row.listed_capabilities()))
             .collect::<Result<Vec<_>, _>>()?,
     )?;
     statement.bind(times(|row| Some(Time(row.registered_at))))?;
@@ -234,13 +236,13 @@ fn put_disks(
     rows: &[(&NodeId, &NodeRow)],
     mode: WriteMode,
 ) -> Result<(), StoreError> {
-    let is_stored = |row: &NodeRow| mode == WriteMode::Update || row.disk != DiskState::default();
+    let is_stored = |row: &NodeRow| mode == WriteMode::Update || StoredDisk::of(row) != StoredDisk::default();
     let stored: Vec<_> = rows.iter().filter(|(_, row)| is_stored(row)).collect();
     if stored.is_empty() {
         return Ok(());
     }
     statement.bind(stored.iter().map(|(id, _)| id.as_str()).collect::<Vec<_>>())?;
-    let disks = stored.iter().map(|(_, row)| encode(&row.disk));
+    let disks = stored.iter().map(|(_, row)| encode(&StoredDisk::of(row)));
     let last = statement.bind(disks.collect::<Result<Vec<_>, _>>()?)?;
     statement.add(&format!(
         "INSERT INTO node_disks (node_id, disk) SELECT new.node_id, new.disk FROM {} \

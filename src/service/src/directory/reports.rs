@@ -72,7 +72,7 @@ impl DirectoryKeeper {
                 .filter(|recovered| self.backups.has_newer(&backups, *recovered))
                 .map(|recovered| recovered.cluster),
         };
-        if row.knowledge().as_ref() != Some(&knowledge) {
+        if row.knowledge.as_deref() != Some(&knowledge) {
             let command = Command::RecordKnowledge(RecordKnowledge { node, knowledge });
             self.base.propose(command, None, context.deadline).await?;
         }

@@ -174,7 +174,7 @@ mod tests {
                 desired,
                 observed: ObservedState::Active,
                 contact: zephyrfs_core::row::Contact::default(),
-                disk: zephyrfs_core::row::DiskState::default(),
+                ..NodeRow::default()
             }),
             beat: Some(HeartbeatRow {
                 at: Timestamp::EPOCH,

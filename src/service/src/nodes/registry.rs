@@ -320,7 +320,11 @@ impl Nodes {
         let mut bytes = 0;
         let mut fits = |details: &NodeDetails| {
             let is_first = bytes == 0;
-            bytes += node_bytes(&details.id, &details.node.addresses, &details.node.capabilities);
+            bytes += node_bytes(
+                &details.id,
+                &details.node.addresses,
+                &details.node.listed_capabilities(),
+            );
             is_first || bytes <= MAX_PAGE_BYTES
         };
         let items: Vec<_> = iter::from_fn(|| matching.next_if(&mut fits))
@@ -416,7 +420,7 @@ mod tests {
                 desired: DesiredState::InService,
                 observed: ObservedState::Active,
                 contact: zephyrfs_core::row::Contact::default(),
-                disk: zephyrfs_core::row::DiskState::default(),
+                ..NodeRow::default()
             }),
             beat: uptime_seconds.map(|uptime_seconds| HeartbeatRow {
                 at: Timestamp::EPOCH,

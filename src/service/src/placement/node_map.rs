@@ -220,7 +220,7 @@ mod tests {
             desired: DesiredState::InService,
             observed,
             contact: zephyrfs_core::row::Contact::default(),
-            disk: zephyrfs_core::row::DiskState::default(),
+            ..NodeRow::default()
         };
         (NodeId::from(id), (Arc::new(row), None))
     }

@@ -40,7 +40,8 @@ pub(crate) struct NodeMemory(AtomicUsize);
 impl NodeMemory {
     pub(crate) fn of(node_map: &NodeMap) -> Self {
         let nodes = node_map.nodes();
-        let bytes = nodes.map(|node| node_bytes(node.id, &node.row.addresses, &node.row.capabilities));
+        let bytes =
+            nodes.map(|node| node_bytes(node.id, &node.row.addresses, &node.row.listed_capabilities()));
         Self(AtomicUsize::new(bytes.sum()))
     }
 }
@@ -52,10 +53,9 @@ pub(crate) fn admit(
     bytes: usize,
     limit: usize,
 ) -> Result<(), ServiceError> {
-    let before = cached
-        .map
-        .node(id)
-        .map_or(0, |row| node_bytes(id, &row.addresses, &row.capabilities));
+    let before = cached.map.node(id).map_or(0, |row| {
+        node_bytes(id, &row.addresses, &row.listed_capabilities())
+    });
     let growth = bytes.saturating_sub(before);
     let allowed = match growth {
         0 => return Ok(()),

@@ -290,7 +290,7 @@ mod tests {
             desired: DesiredState::InService,
             observed: ObservedState::Active,
             contact: zephyrfs_core::row::Contact::default(),
-            disk: zephyrfs_core::row::DiskState::default(),
+            ..NodeRow::default()
         };
         let beat = beat_at.map(|at| HeartbeatRow {
             at: Timestamp::from_millis(at),

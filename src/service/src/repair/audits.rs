@@ -70,7 +70,7 @@ impl Repairer {
                 .await?;
             schedule.record_audit(node.id, round.context.now, !of_node.is_empty());
             // The other direction shows whether the node or the link is at fault.
-            if node.row.disk.reach.is_accused() {
+            if node.row.reach.is_accused() {
                 for witness in witnesses {
                     plans.extend(self.plan_audits(&round, witness, &[node.id], &mut None).await?);
                 }

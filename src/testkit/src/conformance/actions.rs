@@ -7,10 +7,11 @@ use proptest::prelude::{Just, Strategy, any};
 use proptest::prop_oneof;
 use proptest::sample::select;
 use zephyrfs_core::command::{
-    AssignReplicas, Author, BeginUpload, ChangePolicy, ChangeToken, ChunkPlan, Command, CopyPlan, DeleteFile,
-    DeleteFileIf, FinishDrains, Heartbeat, HeldChunk, LocationChange, NodeStateChange, RecordHeartbeats,
-    RecordInventory, RegisterFile, RegisterNode, Repeat, ReportOrder, ReviewDisks, SetNodeState, TokenChange,
-    UnregisterNode, UpdateChunkLocations, UpdateCluster, WriteOffNodes,
+    AssignReplicas, Author, BeginUpload, ChangePolicy, ChangeToken, ChunkPlan, Command, ConnectivityReport,
+    CopyPlan, DeleteFile, DeleteFileIf, FinishDrains, Heartbeat, HeldChunk, LocationChange, NodeStateChange,
+    RecordConnectivity, RecordHeartbeats, RecordInventory, RegisterFile, RegisterNode, Repeat, ReportOrder,
+    ReviewDisks, SetNodeState, TokenChange, UnregisterNode, UpdateChunkLocations, UpdateCluster,
+    WriteOffNodes,
 };
 use zephyrfs_core::envelope::Idempotency;
 use zephyrfs_core::id::{FileId, NodeId, Stage};
@@ -19,8 +20,8 @@ use zephyrfs_core::row::capability::{
     UPLOAD_RATE, VERIFIES,
 };
 use zephyrfs_core::row::{
-    AfterDrain, Attributes, DataSettings, DiskFault, FileKind, Fingerprint, Form, Metadata, NodeStats, Shard,
-    TaskReason, TokenKind,
+    AfterDrain, Allowance, Attributes, Connectivity, DataSettings, DiskFault, FileKind, Fingerprint, Form,
+    Metadata, NodeStats, Shard, TaskReason, TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 
@@ -158,6 +159,7 @@ pub(super) fn small() -> impl Strategy<Value = Action> {
         4 => record_inventory(),
         3 => replication_factor().prop_map(|wanted| Action::StartDeletions { wanted }),
         1 => change_token(),
+        1 => record_connectivity(),
         12 => verifications(),
         8 => stages(),
     ]
@@ -389,6 +391,23 @@ fn update_cluster() -> impl Strategy<Value = Action> {
         1 => any::<Option<u64>>().prop_map(UpdateCluster::ThrottleRepair),
     ]
     .prop_map(|update| Action::Command(Command::UpdateCluster(update)))
+}
+
+fn record_connectivity() -> impl Strategy<Value = Action> {
+    let allowance = select(vec![Allowance::Plenty, Allowance::Reserve, Allowance::Exhausted]);
+    let fields = (node(), select(vec!["", "1"]), allowance, any::<bool>());
+    fields.prop_map(|(node, incarnation, allowance, has_public_ip)| {
+        let reports = vec![ConnectivityReport {
+            node,
+            incarnation: incarnation.to_owned(),
+            connectivity: Connectivity {
+                allowance,
+                checks: Vec::new(),
+                public_ip: has_public_ip.then(|| [203, 0, 113, 7].into()),
+            },
+        }];
+        Action::Command(Command::RecordConnectivity(RecordConnectivity { reports }))
+    })
 }
 
 fn change_token() -> impl Strategy<Value = Action> {

@@ -8,8 +8,8 @@ use serde::de::DeserializeOwned;
 use zephyrfs_core::Dumper;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId};
 use zephyrfs_core::row::{
-    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, FileChunk, FileRow, Form, HeartbeatRow,
-    NodeRow, NodeStats, ObservedState, Row,
+    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, FileChunk, FileRow, Form, HeartbeatRow, NodeRow,
+    NodeStats, ObservedState, Row,
 };
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_postgres::PreviousValue;
@@ -150,7 +150,6 @@ impl Converter {
         let row = NodeRow {
             addresses: node.addresses.unwrap_or_default(),
             capacity: size(node.storage_capacity).unwrap_or(ByteSize::ZERO),
-            capabilities: node.capabilities.unwrap_or_default(),
             registered_at: self.now,
             desired: DesiredState::InService,
             observed: match node.status.as_deref() {
@@ -162,7 +161,7 @@ impl Converter {
                 _ => ObservedState::Active,
             },
             contact: Contact::new(self.now),
-            disk: DiskState::default(),
+            ..NodeRow::with_capabilities(node.capabilities.unwrap_or_default())
         };
         self.nodes.insert(NodeId::from(id), row);
     }

@@ -52,7 +52,7 @@ fn only_running_nodes_that_can_be_verified_are_audited() {
         (
             node_map([
                 old_store("a").failed_reads("gone", 1),
-                old_store("b").disk(|disk| disk.reach = disk.reach.untested()),
+                old_store("b").with(|row| row.reach = row.reach.untested()),
             ]),
             &["a"],
         ),
@@ -120,7 +120,7 @@ fn all_witnesses_are_asked_until_the_evidence_settles_and_then_take_turns() {
 
 #[test]
 fn only_witness_tests_itself_more_often_after_a_failure() {
-    let failing = store("a").disk(|disk| disk.reach.fails_self_test = true);
+    let failing = store("a").with(|row| row.reach.fails_self_test = true);
     let restarted = store("a").disk(|disk| disk.since = NOW.plus(Millis::new(1)));
     for (nodes, seconds, is_due) in [
         (node_map([store("a"), old_store("b")]), 299, false),
@@ -147,7 +147,7 @@ fn only_witness_tests_itself_more_often_after_a_failure() {
 fn old_failures_are_pardoned_if_nothing_can_test_the_node_again() {
     // The failure is 100 seconds older than the node map.
     let accused = || store("a").failed_reads("b", 1);
-    let untested = store("a").disk(|disk| disk.reach = disk.reach.untested());
+    let untested = store("a").with(|row| row.reach = row.reach.untested());
     for (nodes, seconds, expected) in [
         (four_stores([accused()]), 200, Pardon::No),
         (four_stores([accused()]), 201, Pardon::IfEmpty),
@@ -186,7 +186,7 @@ fn review_names_only_what_the_rows_do_not_say_yet() {
             review(|review| review.sharing = vec![("e".into(), true)]),
         ),
         (
-            store("a").disk(|disk| disk.reach.shares_address = true),
+            store("a").with(|row| row.reach.shares_address = true),
             review(|review| review.sharing = vec![("a".into(), false)]),
         ),
         (restarted(3_600), review(|_| {})),
@@ -205,7 +205,7 @@ fn review_names_only_what_the_rows_do_not_say_yet() {
 
 #[test]
 fn audit_reads_a_stored_copy_or_tests_a_doubted_address() {
-    let doubted = || store("a").disk(|disk| disk.reach = disk.reach.untested());
+    let doubted = || store("a").with(|row| row.reach = row.reach.untested());
     let mut unreferenced = chunk(&[("a", Stored)]);
     unreferenced.home = None;
     let rows: [(TestNode, _, &[&str], &[&str]); 6] = [

@@ -12,7 +12,7 @@ const NO_COUNTS: &str = "unknown: the leader has no current counts";
 const ONE_COPY: Spread = Spread([1; Spread::LEVELS]);
 
 fn failing_self_test(id: &str) -> TestNode {
-    store(id).disk(|disk| disk.reach.fails_self_test = true)
+    store(id).with(|row| row.reach.fails_self_test = true)
 }
 
 #[track_caller]
@@ -166,7 +166,7 @@ fn tolerance_is_the_narrowest_spread_without_the_doubted_nodes() {
 #[test]
 fn answer_about_uploads_follows_placement() {
     let disputed = |id, witness| store(id).unreadable_for(&[witness]).condemned(true);
-    let new = |id| store(id).empty().disk(|disk| disk.reach = disk.reach.untested());
+    let new = |id| store(id).empty().with(|row| row.reach = row.reach.untested());
     let full_zone = [
         in_zone("a", "x"),
         in_zone("b", "x"),

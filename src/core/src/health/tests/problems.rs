@@ -173,7 +173,7 @@ fn rows_of_nodes() -> Vec<Row> {
             ],
         ),
         row(
-            with(store("a").disk(|disk| disk.reach = disk.reach.sharing(true, NOW))),
+            with(store("a").with(|row| row.reach = row.reach.sharing(true, NOW))),
             ["shared_address, 1: Storage nodes advertise the address of another node: a"],
         ),
         row(
@@ -311,7 +311,7 @@ fn rows_of_the_directory() -> Vec<Row> {
 fn rows_of_terms() -> Vec<Row> {
     let with = |node| healthy().node(node);
     let laptop = || store("a").capability("away-for", "3600");
-    let mut returning = store("a").disk(|disk| disk.terms.long_absences = 3);
+    let mut returning = store("a").with(|row| row.terms.long_absences = 3);
     returning.row.contact.since = seconds_ago(100);
     vec![
         row(with(laptop()), []),

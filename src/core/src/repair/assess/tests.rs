@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use super::{ChunkHealth, RepairPolicy, assess};
 use crate::id::NodeId;
 use crate::row::{
-    ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, Form, NodeRow, ObservedState,
-    TaskReason,
+    ChunkCopy, ChunkRow, CopyState, DesiredState, DiskState, Form, NodeRow, ObservedState, TaskReason,
 };
 use crate::testing;
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -51,19 +50,24 @@ fn health_of(copies: &[(CopyState, DesiredState, ObservedState)]) -> ChunkHealth
 }
 
 fn health_on(disk: DiskState, copies: &[(CopyState, DesiredState, ObservedState)]) -> ChunkHealth {
+    health_with(
+        &NodeRow {
+            disk,
+            ..NodeRow::default()
+        },
+        copies,
+    )
+}
+
+fn health_with(common: &NodeRow, copies: &[(CopyState, DesiredState, ObservedState)]) -> ChunkHealth {
     let mut nodes = BTreeMap::new();
     let mut replicas = Vec::new();
     for (number, (state, desired, observed)) in copies.iter().enumerate() {
         let id = NodeId::from(format!("n{number}"));
         let node = NodeRow {
-            addresses: Vec::new(),
-            capacity: ByteSize::ZERO,
-            capabilities: BTreeMap::new(),
-            registered_at: Timestamp::EPOCH,
             desired: desired.clone(),
             observed: *observed,
-            contact: Contact::default(),
-            disk,
+            ..common.clone()
         };
         nodes.insert(id.clone(), node);
         replicas.push(ChunkCopy {
@@ -233,17 +237,17 @@ fn waits_until_is_the_end_of_the_repair_delay() {
 #[test]
 fn no_delay_follows_the_maintenance_of_a_written_off_or_unreachable_node() {
     let until = NOW.plus(Millis::new(5_000));
-    let waits = |disk, observed| {
-        health_on(disk, &[(Stored, DesiredState::Maintenance { until }, observed)]).waits_until
+    let waits = |node: &NodeRow, observed| {
+        health_with(node, &[(Stored, DesiredState::Maintenance { until }, observed)]).waits_until
     };
     let written_off = ObservedState::Inactive {
         since: NOW,
         written_off: true,
     };
-    let mut disk = DiskState::default();
-    assert_eq!(waits(disk, written_off), Some(until));
-    disk.reach.unreachable_since = Some(NOW);
-    assert_eq!(waits(disk, ObservedState::Active), Some(until));
+    let mut node = NodeRow::default();
+    assert_eq!(waits(&node, written_off), Some(until));
+    node.reach.unreachable_since = Some(NOW);
+    assert_eq!(waits(&node, ObservedState::Active), Some(until));
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn node() -> impl Strategy<Value = (NodeRow, Option<Timestamp>)> {
             desired: DesiredState::InService,
             observed,
             contact: Contact::default(),
-            disk: crate::row::DiskState::default(),
+            ..NodeRow::default()
         };
         (row, last.map(at))
     })

@@ -223,7 +223,7 @@ impl<N: NodeLookup> Planner<'_, N> {
 }
 
 pub(super) fn terms_of(id: &NodeId, nodes: &impl NodeLookup) -> Terms {
-    nodes.node(id).map(|node| node.disk.terms).unwrap_or_default()
+    nodes.node(id).map(|node| node.terms).unwrap_or_default()
 }
 
 /// Returns the nodes that can read from none of the sources of a chunk.

@@ -67,11 +67,11 @@ fn repair_waits_for_an_announced_absence_only_while_two_copies_are_present() {
     let paused = |mut node: TestNode| {
         let until = NOW.plus(Millis::from_seconds(HOUR));
         node.row.desired = DesiredState::Maintenance { until };
-        node.disk(|disk| disk.terms.is_own_request = true)
+        node.with(|row| row.terms.is_own_request = true)
     };
     let exhausted_for = |hours| {
         let since = NOW.minus(Millis::from_seconds(hours * HOUR));
-        store("a").disk(|disk| disk.terms.traffic = crate::row::Traffic::Exhausted { since })
+        store("a").with(|row| row.terms.traffic = crate::row::Traffic::Exhausted { since })
     };
     for (node, is_awaited) in [
         (laptop("a").silent_for(9 * HOUR), true),

@@ -42,7 +42,7 @@ fn invalid_values_declare_nothing() {
     for value in ["", "0", "-1", "3d", "99999999999999999999999"] {
         let keys = ["away-for", "upload-rate", "download-rate", "traffic"];
         declare(&mut world, "n1", &keys.map(|key| (key, value)));
-        assert_eq!(world.node("n1").disk.terms, super::Terms::default(), "{value}");
+        assert_eq!(world.node("n1").terms, super::Terms::default(), "{value}");
     }
 }
 
@@ -79,7 +79,7 @@ fn restart_does_not_renew_the_wait_for_a_node_without_traffic() {
         declare(&mut world, "n1", &[("traffic", "exhausted")]);
         world.advance(HOUR);
     }
-    assert_eq!(world.node("n1").disk.terms.traffic, Traffic::Exhausted { since });
+    assert_eq!(world.node("n1").terms.traffic, Traffic::Exhausted { since });
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn failed_reads_count_unless_the_limits_of_the_node_explain_them() {
             time: TASK_TIME,
         };
         world.apply(Command::RecordVerifications(record)).unwrap();
-        let has_complaint = world.node("n1").disk.reach.complaints.iter().any(Option::is_some);
+        let has_complaint = world.node("n1").reach.complaints.iter().any(Option::is_some);
         assert_eq!(has_complaint, is_blamed, "{capability:?}, {reason:?}, {cause:?}");
         assert_eq!(
             world.chunk("a").unwrap().state_on(&"n1".into()),

@@ -198,7 +198,7 @@ fn absence(node: &NodeRow, max_away: Millis, now: Timestamp) -> Option<String> {
             format!("it was expected back by {until}, so it counts as failed")
         });
     }
-    let since = node.disk.terms.exhausted_since()?;
+    let since = node.terms.exhausted_since()?;
     Some(format!(
         "it has used up its monthly traffic, so its copies have not counted since {}; {WAITING} {}",
         rfc3339(since),
@@ -208,7 +208,7 @@ fn absence(node: &NodeRow, max_away: Millis, now: Timestamp) -> Option<String> {
 
 /// Describes what the node's owner has declared, or should declare.
 fn terms(node: &NodeRow, max_away: Millis, now: Timestamp) -> Vec<String> {
-    let terms = node.disk.terms;
+    let terms = node.terms;
     let mut lines = Vec::new();
     if let Some(declared) = terms.away_for {
         let span = humantime::format_duration(Duration::from_millis(declared.min(max_away).get()));
@@ -306,12 +306,12 @@ fn obstacles(node: &NodeRow, facts: &NodeFacts, node_map: &NodeMap) -> Vec<Strin
             rfc3339(until)
         ));
     }
-    if node.disk.reach.shares_address {
+    if node.reach.shares_address {
         obstacles.push(format!(
             "another node advertises {} too, so its copies do not count; give it its own address",
             node.first_address()
         ));
-    } else if let Some(since) = node.disk.reach.unreachable_since {
+    } else if let Some(since) = node.reach.unreachable_since {
         obstacles.push(format!(
             "its copies at {} have failed verification since {}, so they do not count",
             node.first_address(),

@@ -220,7 +220,7 @@ mod tests {
             desired,
             observed: ObservedState::Active,
             contact: zephyrfs_core::row::Contact::default(),
-            disk: zephyrfs_core::row::DiskState::default(),
+            ..NodeRow::default()
         }
     }
 
