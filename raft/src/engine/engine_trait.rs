@@ -155,7 +155,9 @@ impl<R: AsyncRuntime> Engine for RaftEngine<R> {
     }
 
     async fn known_nodes(&self, nodes: &[NodeId]) -> Result<At<Vec<Option<KnownNode>>>, EngineError> {
+        // Heartbeats are acknowledged before they are written.
         self.check_leader_outage()?;
+        self.check_served()?;
         self.read(|state| {
             let registry = state.registry();
             Ok(nodes.iter().map(|id| registry.known_node(id)).collect())

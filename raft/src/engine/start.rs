@@ -147,7 +147,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             .wait_for_recovery(None)
             .await
             .map_err(|error| StartError::Raft(self.failure().unwrap_or_else(|| error.to_string())))?;
-        // A new replica without peers starts at the newest data version. Larger clusters exchange their versions first.
+        // A new cluster gets its data version now, instead of at the next periodic check.
         self.maintain_version(&self.members()).await;
         self.recovered.store(true, Ordering::Release);
         Ok(())

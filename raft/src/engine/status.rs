@@ -34,10 +34,11 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let leader = leader.map(|leader| leader.peer.clone());
         let leads = members.leads && has_leader;
         let failed = self.failure();
+        let version = self.version_status(&members);
         let not_ready = failed
             .clone()
-            .or_else(|| self.not_ready_reason(&metrics, &members));
-        let version = self.version_status(&members);
+            .or_else(|| self.not_ready_reason(&metrics, &members))
+            .or_else(|| version.refusal());
         let members = self.member_status(members);
         EngineStatus {
             engine: "raft",

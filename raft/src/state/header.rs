@@ -110,6 +110,11 @@ impl Header {
         self.risen_version.unwrap_or(Version::FIRST)
     }
 
+    /// Returns true if the cluster has neither got its version nor applied a command.
+    pub(crate) fn is_new_cluster(&self) -> bool {
+        self.risen_version.is_none() && self.last_time == Timestamp::EPOCH && self.totals == Totals::default()
+    }
+
     /// Records that this state is a received snapshot.
     pub(crate) fn mark_installed(&mut self) {
         if self.version() >= INSTALLED_SNAPSHOTS {

@@ -63,20 +63,6 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
             "{problem}; see `coordinator cluster init`"
         )));
     };
-    // A new cluster takes a moment to get its data version. If that is not the reason, the request explains it.
-    let (version, feature) = match args.away_for {
-        Some(_) => (16, "an invitation with --away-for"),
-        None => (15, "an invitation"),
-    };
-    for _ in 0..3 {
-        match session.require_version(version, feature).await {
-            Err(CliError::Rejected(_)) => tokio::time::sleep(Duration::from_secs(1)).await,
-            checked => {
-                checked?;
-                break;
-            }
-        }
-    }
     let node = args.node.unwrap_or_default();
     let body = CreateInvitationRequest {
         valid_for: format!("{}s", args.valid_for.as_secs()),

@@ -151,18 +151,6 @@ impl PolicyAction {
                         "the policy covers all ids that start with {prefix}, not only the folder {prefix}/"
                     ));
                 }
-                if expire_after.is_some() {
-                    session.require_version(15, "--expire-after").await?;
-                }
-                if encryption.is_some() {
-                    session.require_version(15, "--encryption").await?;
-                }
-                if public.is_some() {
-                    session.require_version(16, "--public").await?;
-                }
-                if data_shards.is_some() {
-                    session.require_version(16, "--data-shards").await?;
-                }
                 let encryption = encryption.map(|rule| rule.replace(DEFAULT, ""));
                 let body = SetPolicyRequest {
                     prefix,

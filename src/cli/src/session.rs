@@ -80,17 +80,6 @@ impl<'w> Session<'w> {
         Ok(self.files()?.with_timeout(self.timeout))
     }
 
-    /// Refuses an option that the cluster cannot store yet.
-    pub(crate) async fn require_version(&mut self, version: u32, option: &str) -> Result<(), CliError> {
-        let cluster = self.send(self.api().cluster_status()).await?.read()?;
-        if cluster.data_version >= version {
-            return Ok(());
-        }
-        Err(CliError::Rejected(format!(
-            "{option} needs data version {version}; `coordinator cluster status` shows when the cluster upgrades"
-        )))
-    }
-
     /// Replaces a path by the id that it [means](Files::resolve).
     pub(crate) async fn resolve(&mut self, path: &mut String) -> Result<(), CliError> {
         if path.starts_with('/') {

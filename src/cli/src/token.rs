@@ -15,8 +15,6 @@ use crate::session::Session;
 use crate::table::{self, Align};
 use crate::values;
 
-const FIRST_WITH_PREFIXES: u32 = 11;
-
 /// Create, list and revoke tokens, which identify clients without a certificate
 #[derive(Debug, Args)]
 pub(crate) struct TokenCommand {
@@ -79,10 +77,6 @@ impl TokenAction {
                 prefixes,
                 valid_for,
             } => {
-                if !prefixes.is_empty() {
-                    // An older coordinator would ignore them, and create a token for all files.
-                    session.require_version(FIRST_WITH_PREFIXES, "--prefix").await?;
-                }
                 let request = CreateTokenRequest {
                     name,
                     role: role.as_str().to_owned(),

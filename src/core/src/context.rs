@@ -1,4 +1,12 @@
 //! Input of a decision besides the command and its rows.
+//!
+//! # Why the rules still know old data versions
+//!
+//! No replica takes a command below [`Version::OLDEST_SERVED`]. But the log of a killed replica ends with entries that its state
+//! lacks, and the next start decides them again, perhaps with a much newer release. Each must get the result that its client
+//! got: a newer rule could reject an acknowledged write, or delete another copy. So the predicates here stay as long as the data
+//! of their releases opens, and only the rules of commands may ask them. The killed directories in `tests/end_to_end/released`
+//! check this.
 
 use crate::encoding::Version;
 use crate::id::ContentHash;

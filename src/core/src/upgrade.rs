@@ -59,7 +59,8 @@ pub enum UpgradeStep {
 
 impl UpgradeStep {
     /// Returns the next step. `newest` is the newest version that this replica supports, `common` the newest one that all
-    /// replicas support, with the time for which they have. The version rises after `delay`.
+    /// replicas support, with the time for which they have. The version rises after `delay`, or at once if the cluster
+    /// cannot serve at its current version.
     pub fn next(
         current: Version,
         newest: Version,
@@ -75,6 +76,13 @@ impl UpgradeStep {
             let names: Vec<&str> = meant.map(|replica| replica.name).collect();
             (!names.is_empty()).then(|| names.join(", "))
         };
+        let is_too_old = |newest| newest < Version::OLDEST_SERVED;
+        if let Some(names) = names(&|replica| replica.newest.is_some_and(is_too_old)) {
+            return Self::Wait(format!(
+                "a release before 0.19 runs on {names}; it cannot work together with this one, so stop it and start this \
+                 release there"
+            ));
+        }
         if let Some(names) = names(&|replica| replica.newest.is_some_and(|newest| newest <= current)) {
             return Self::Wait(format!("start the new program on {names} too"));
         }
@@ -85,7 +93,7 @@ impl UpgradeStep {
             return Self::Wait("checking the other replicas".to_owned());
         };
         let left = delay.saturating_sub(supported_for);
-        if left.is_zero() {
+        if left.is_zero() || current < Version::OLDEST_SERVED {
             return Self::RaiseTo(version);
         }
         Self::Wait(format!(
@@ -102,6 +110,17 @@ impl UpgradeStep {
             Self::RaiseTo(version) => Some(format!("rising to {version} after a backup")),
         };
         ClusterVersion { current, pending }
+    }
+}
+
+impl ClusterVersion {
+    /// Returns the reason why a replica is not ready and takes no writes at this version.
+    pub fn refusal(&self) -> Option<String> {
+        let Self { current, pending } = self;
+        (*current < Version::OLDEST_SERVED).then(|| {
+            let step = pending.as_deref().unwrap_or("start a newer release");
+            format!("the cluster has data version {current}, and must upgrade it before it serves: {step}")
+        })
     }
 }
 
@@ -175,9 +194,9 @@ mod tests {
 
     fn step(replicas: &[ReplicaVersion<'_>], supported_for: Duration) -> UpgradeStep {
         let mut common = CommonVersion::default();
-        common.update(Version(1), replicas, ());
+        common.update(Version(16), replicas, ());
         let common = common.get().map(|(version, ())| (version, supported_for));
-        UpgradeStep::next(Version(1), Version(3), replicas, common, HOUR)
+        UpgradeStep::next(Version(16), Version(18), replicas, common, HOUR)
     }
 
     fn reason(step: UpgradeStep) -> String {
@@ -189,21 +208,21 @@ mod tests {
 
     #[test]
     fn version_rises_to_the_newest_one_of_all_replicas_after_the_delay() {
-        let all = replicas([Some(3), Some(2), Some(3)]);
-        assert_eq!(step(&all, HOUR), UpgradeStep::RaiseTo(Version(2)));
+        let all = replicas([Some(18), Some(17), Some(18)]);
+        assert_eq!(step(&all, HOUR), UpgradeStep::RaiseTo(Version(17)));
         let waiting = reason(step(&all, HOUR / 2));
-        assert!(waiting.contains("upgrades to 2 in 30 min"), "{waiting}");
-        let done = UpgradeStep::next(Version(3), Version(3), &all, None, HOUR);
+        assert!(waiting.contains("upgrades to 17 in 30 min"), "{waiting}");
+        let done = UpgradeStep::next(Version(18), Version(18), &all, None, HOUR);
         assert_eq!(done, UpgradeStep::Done);
     }
 
     #[test]
     fn old_unknown_and_silent_replicas_hold_the_version_back() {
-        let old = reason(step(&replicas([Some(3), Some(1), Some(1)]), HOUR));
+        let old = reason(step(&replicas([Some(18), Some(16), Some(16)]), HOUR));
         assert_eq!(old, "start the new program on b, c too");
-        let unknown = reason(step(&replicas([Some(3), None, Some(3)]), HOUR));
+        let unknown = reason(step(&replicas([Some(18), None, Some(18)]), HOUR));
         assert_eq!(unknown, "waiting for a response from b");
-        let mut silent = replicas([Some(3); 3]);
+        let mut silent = replicas([Some(18); 3]);
         silent[2].is_recent = false;
         assert_eq!(reason(step(&silent, HOUR)), "waiting for a response from c");
     }
@@ -212,14 +231,30 @@ mod tests {
     fn time_restarts_when_a_replica_returns_with_another_program() {
         let mut common = CommonVersion::default();
         let mut update = |newest, now: u32| {
-            common.update(Version(1), &replicas(newest), now);
+            common.update(Version(16), &replicas(newest), now);
             common.get()
         };
-        assert_eq!(update([Some(2); 3], 10), Some((Version(2), 10)));
-        assert_eq!(update([Some(2), Some(3), Some(2)], 20), Some((Version(2), 10)));
-        assert_eq!(update([Some(2), Some(1), Some(2)], 30), None);
-        assert_eq!(update([Some(2); 3], 40), Some((Version(2), 40)));
-        assert_eq!(update([Some(3); 3], 50), Some((Version(3), 50)));
+        assert_eq!(update([Some(17); 3], 10), Some((Version(17), 10)));
+        assert_eq!(
+            update([Some(17), Some(18), Some(17)], 20),
+            Some((Version(17), 10))
+        );
+        assert_eq!(update([Some(17), Some(16), Some(17)], 30), None);
+        assert_eq!(update([Some(17); 3], 40), Some((Version(17), 40)));
+        assert_eq!(update([Some(18); 3], 50), Some((Version(18), 50)));
+    }
+
+    #[test]
+    fn outdated_data_rises_at_once_unless_a_replica_is_too_old() {
+        let step = |newest| {
+            let common = Some((Version(17), Duration::ZERO));
+            UpgradeStep::next(Version(5), Version(17), &replicas(newest), common, HOUR)
+        };
+        assert_eq!(step([Some(17); 3]), UpgradeStep::RaiseTo(Version(17)));
+        let waiting = step([Some(17), Some(15), Some(16)]);
+        let refusal = waiting.describe(Version(5)).refusal().unwrap();
+        assert!(refusal.contains("a release before 0.19 runs on b;"), "{refusal}");
+        assert_eq!(UpgradeStep::Done.describe(Version::OLDEST_SERVED).refusal(), None);
     }
 
     #[test]

@@ -1,5 +1,4 @@
-//! Changes of tables that are in use. They wait for old transactions, so the leader makes them in the background. Older
-//! versions work with the changed tables.
+//! Changes of the first tables. New tables get them at once, and those of an old release when an instance opens them.
 
 use std::time::Duration;
 
@@ -26,24 +25,49 @@ const NODE_INDEX: &str = "chunk_replicas_by_node ON chunk_replicas";
 /// Alters tables that the current transaction has created.
 pub(crate) async fn alter_new_tables(transaction: &mut Session) -> Result<(), StoreError> {
     allow_new_values(transaction).await?;
-    // Compatible databases may lack the function, and work without the index.
-    let can_hash = query_scalar::<_, bool>(
-        "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_proc WHERE proname = 'hashtext')",
-    );
-    if can_hash.fetch_one(&mut *transaction).await? {
+    if can_hash(transaction).await? {
         let statement = format!("CREATE INDEX {NODE_INDEX} ({COPY_KEY})");
         transaction.execute(AssertSqlSafe(statement)).await?;
     }
     Ok(())
 }
 
-/// Makes the missing changes on a connection of its own.
-pub(crate) async fn alter_used_tables(connector: &Connector) -> Result<(), StoreError> {
+/// Compatible databases may lack the function, and work without the index.
+async fn can_hash(connection: &mut Session) -> Result<bool, StoreError> {
+    let exists = query_scalar("SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_proc WHERE proname = 'hashtext')");
+    Ok(exists.fetch_one(connection).await?)
+}
+
+/// Returns true if the tables have all changes that this database supports.
+pub(crate) async fn are_made(connection: &mut Session) -> Result<bool, StoreError> {
+    for (table, ..) in CHECKS {
+        if !has_new_check(connection, table).await? {
+            return Ok(false);
+        }
+    }
+    Ok(has_node_index(connection).await? || !can_hash(connection).await?)
+}
+
+/// Makes the missing changes on a connection of its own. Other instances may be running, or doing the same.
+///
+/// # Errors
+/// [`StoreError::Conflict`] while another session, such as that of a backup, holds a table.
+pub(crate) async fn alter_old_tables(connector: &Connector) -> Result<(), StoreError> {
     let connection = &mut connector.connect(Duration::ZERO).await?;
     // Requests queue behind a statement that waits for its table.
     connection.set(&[("lock_timeout", "100".to_owned())]).await?;
     allow_new_values(connection).await?;
-    // The statement of a previous leader may still be running.
+    match build_node_index(connection).await {
+        Err(error) if !matches!(error, StoreError::Conflict(_)) => {
+            tracing::warn!(%error, "Cannot build the index of copies by node; drains are slow until a later start builds it");
+            Ok(())
+        }
+        built => built,
+    }
+}
+
+async fn build_node_index(connection: &mut Session) -> Result<(), StoreError> {
+    // Another instance may be building it.
     let is_building: bool = query_scalar(
         "SELECT EXISTS (SELECT 1 FROM pg_catalog.pg_stat_progress_create_index \
          WHERE datname = current_database() AND relid = to_regclass('chunk_replicas'))",
@@ -71,23 +95,14 @@ pub(crate) async fn allow_new_values(connection: &mut Session) -> Result<(), Sto
     for (table, column, values) in CHECKS {
         if !has_new_check(connection, table).await? {
             let statement = format!(
-                "ALTER TABLE {table} DROP CONSTRAINT {table}_{column}_check, \
+                "ALTER TABLE {table} DROP CONSTRAINT IF EXISTS {table}_{column}_check, \
+                 DROP CONSTRAINT IF EXISTS {table}_values_7, \
                  ADD CONSTRAINT {table}_values_7 CHECK ({column} IN ({values})) NOT VALID"
             );
             connection.execute(AssertSqlSafe(statement)).await?;
         }
     }
     Ok(())
-}
-
-/// Returns true if the tables accept the values of the newest data version.
-pub(crate) async fn allows_new_values(connection: &mut Session) -> Result<bool, StoreError> {
-    for (table, ..) in CHECKS {
-        if !has_new_check(connection, table).await? {
-            return Ok(false);
-        }
-    }
-    Ok(true)
 }
 
 async fn has_new_check(connection: &mut Session, table: &str) -> Result<bool, StoreError> {

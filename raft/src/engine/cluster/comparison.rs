@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use openraft::type_config::AsyncRuntime;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{ClusterError, Comparison};
 use zephyrfs_proto::peer::{Replica, StateDigest};
 
@@ -16,9 +15,6 @@ use crate::disk::DatabaseKind;
 use crate::engine::RaftEngine;
 use crate::error::StoreError;
 use crate::types::LogData;
-
-/// First data version with checkpoints.
-const CHECKPOINTS: Version = Version(8);
 
 /// Interval between two checkpoints, and between two full ones without a reason.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -140,7 +136,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     pub(super) async fn keep_comparing(&self, members: &Members, checkpoints: &mut Checkpoints) {
         let meter = self.log.meter();
         let is_due = meter.since(*checkpoints.last.get_or_insert_with(|| meter.now())) >= INTERVAL;
-        if !is_due || members.all.len() < 2 || self.version() < CHECKPOINTS {
+        if !is_due || members.all.len() < 2 || self.check_served().is_err() {
             return;
         }
         let own = self.store.digests().latest();
@@ -242,11 +238,8 @@ impl<R: AsyncRuntime> RaftEngine<R> {
 
     /// As the leader, has all replicas read their rows, and waits for the digests of those that answer.
     pub(super) async fn verify(&self) -> Result<String, ClusterError> {
-        let version = self.version();
-        if version < CHECKPOINTS {
-            let reason = format!(
-                "a comparison needs data version {CHECKPOINTS}, but the cluster has {version}; see `coordinator cluster status`"
-            );
+        if let Err(error) = self.check_served() {
+            let reason = error.to_string();
             return Err(ClusterError::Refused { reason });
         }
         let before = self.applied_index();

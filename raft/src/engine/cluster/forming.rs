@@ -206,12 +206,8 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let names: Vec<&str> = members.values().map(|peer| peer.name.as_str()).collect();
         tracing::info!(cluster_id, members = ?names, "Forming a cluster");
         match self.raft.initialize(members.clone()).await {
-            Ok(()) => {
-                self.versions.cluster_formed();
-                Ok(())
-            }
             // A replica with a log or a vote is already part of a cluster.
-            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             Err(error) => Err(StartError::Raft(error.to_string())),
         }
     }
@@ -258,7 +254,6 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         } else {
             let adopted = self.log.belong_to(cluster_id.clone(), false).await;
             if adopted.is_ok() {
-                self.versions.cluster_formed();
                 tracing::info!(
                     cluster_id,
                     founder = format!("{from:016x}"),

@@ -28,9 +28,6 @@ pub(super) struct Reports<I> {
     /// Last report of each replica and its time, by raft id.
     replicas: BTreeMap<u64, (Arc<Replica>, I)>,
     common: CommonVersion<I>,
-    /// The cluster was formed after this replica started. No older program has used its data, so its version may rise
-    /// without delay.
-    is_new_cluster: bool,
 }
 
 impl<I> Default for Versions<I> {
@@ -39,7 +36,6 @@ impl<I> Default for Versions<I> {
             reports: Mutex::new(Reports {
                 replicas: BTreeMap::new(),
                 common: CommonVersion::default(),
-                is_new_cluster: false,
             }),
             attempted: futures::lock::Mutex::default(),
         }
@@ -69,11 +65,6 @@ impl<I: Instant> Versions<I> {
         (at.elapsed() < MAX_REPORT_AGE).then(|| Arc::clone(replica))
     }
 
-    /// Records that this replica is a founding member of a new cluster.
-    pub(super) fn cluster_formed(&self) {
-        self.reports().is_new_cluster = true;
-    }
-
     pub(super) fn reports(&self) -> MutexGuard<'_, Reports<I>> {
         self.reports.lock()
     }
@@ -97,8 +88,6 @@ impl<I: Instant> Reports<I> {
             .retain(|id, (_, at)| members.contains_key(id) || at.elapsed() < MAX_REPORT_AGE);
         let replicas: Vec<_> = members.iter().map(|(id, name)| self.of(*id, name)).collect();
         self.common.update(current, &replicas, I::now());
-        let is_old = |replica: &ReplicaVersion<'_>| replica.newest.is_some_and(|newest| newest <= current);
-        self.is_new_cluster &= !replicas.iter().any(is_old);
     }
 
     /// Returns the version that all members support, if it is newer than the cluster's, and for how long they have.
@@ -106,11 +95,6 @@ impl<I: Instant> Reports<I> {
         self.common
             .get()
             .map(|(version, since)| (version, since.elapsed()))
-    }
-
-    /// Returns true if no older program has used the cluster's data.
-    pub(super) const fn is_new_cluster(&self) -> bool {
-        self.is_new_cluster
     }
 }
 

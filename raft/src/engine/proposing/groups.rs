@@ -9,7 +9,6 @@ use futures::channel::oneshot;
 use openraft::type_config::AsyncRuntime;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::EngineError;
 use zephyrfs_core::id::{FileId, RequestId};
 
@@ -102,7 +101,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let timeline = Timeline::start(self.log.meter(), self.voters() == 1);
         let command = command.measured_by(&timeline);
         let _stages = ReportOnDrop(timeline);
-        if self.version() < Version::SHARED_ENTRIES || self.timeouts.nearest_peer() > MAX_ROUND_TRIP {
+        if self.timeouts.nearest_peer() > MAX_ROUND_TRIP {
             let appended = self.append(LogData::Command(command), term, vec![permit]).await;
             return outcome_at(0, &appended.await);
         }

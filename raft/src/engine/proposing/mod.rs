@@ -16,6 +16,7 @@ mod send_state;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use openraft::Instant;
 use openraft::async_runtime::Select2;
 use openraft::error::ClientWriteError;
 use openraft::type_config::AsyncRuntime;
@@ -67,6 +68,9 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let encoded = encoding::encode(&proposal).map_err(|error| EngineError::Failed {
             reason: format!("cannot encode a command: {error}"),
         })?;
+        let began = <R::Instant as Instant>::now();
+        self.wait_until_served(within).await?;
+        let within = within.saturating_sub(began.elapsed());
         self.check_supported(encoded.version)?;
         let outgoing = OutgoingCommand {
             permit: Arc::new(self.admit(encoded.bytes.len())?),
@@ -262,7 +266,8 @@ impl<R: AsyncRuntime> RaftEngine<R> {
 
     /// Returns an error if the cluster cannot store data of a version yet.
     fn check_supported(&self, needed: Version) -> Result<(), EngineError> {
-        if needed == Version::FIRST {
+        self.check_served()?;
+        if needed <= Version::OLDEST_SERVED {
             return Ok(());
         }
         let current = self.version();

@@ -7,7 +7,6 @@ use futures::future::{join, join_all};
 use openraft::type_config::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use zephyrfs_core::Command;
-use zephyrfs_core::encoding::Version;
 
 use super::committed_log::CommittedLog;
 use super::each_seed;
@@ -18,16 +17,11 @@ const LONG: Duration = Duration::from_secs(40);
 const CLIENTS: u64 = 32;
 const WRITES: u64 = 6;
 
-async fn start(seed: u64, newest: Version) -> Simulation {
+async fn start(seed: u64) -> Simulation {
     let mut sim = Simulation::new(seed, 3);
-    for name in sim.names() {
-        sim.set_newest_version(&name, newest);
-    }
     sim.start_all().await;
     sim.wait_ready(LONG).await;
     register_nodes(&sim).await;
-    let has_version = |sim: &Simulation| sim.status("a").version.current == newest;
-    sim.wait_until("the version has risen", LONG, has_version).await;
     sim
 }
 
@@ -62,18 +56,14 @@ async fn commands_per_entry(sim: &Simulation, history: &CallHistory) -> usize {
 }
 
 #[test]
-fn concurrent_commands_share_entries_unless_they_change_one_file_or_the_version_is_older() {
+fn concurrent_commands_share_entries_unless_they_change_one_file() {
     each_seed(0..2, |seed| async move {
-        for (version, files, shares) in [
-            (Version::SHARED_ENTRIES, CLIENTS, true),
-            (Version::SHARED_ENTRIES, 1, false),
-            (Version::HISTORY, CLIENTS, false),
-        ] {
-            let sim = start(seed, version).await;
+        for (files, shares) in [(CLIENTS, true), (1, false)] {
+            let sim = start(seed).await;
             let history = CallHistory::default();
             write_together(&sim, seed, files, &history).await;
             let average = commands_per_entry(&sim, &history).await;
-            assert_eq!(average >= 2, shares, "{version}, {files} files: {average}");
+            assert_eq!(average >= 2, shares, "{files} files: {average}");
         }
     });
 }
@@ -81,7 +71,7 @@ fn concurrent_commands_share_entries_unless_they_change_one_file_or_the_version_
 #[test]
 fn shared_entries_survive_a_power_cut_of_the_leader() {
     each_seed(0..8, |seed| async move {
-        let mut sim = start(seed, Version::NEWEST).await;
+        let mut sim = start(seed).await;
         let history = CallHistory::default();
         let writing = write_together(&sim, seed, CLIENTS / 2, &history);
         let crashing = async {

@@ -11,7 +11,8 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::RequestId;
 use zephyrfs_core::row::Fingerprint;
 use zephyrfs_core::units::Millis;
-use zephyrfs_core::{Command, Idempotency, Proposal, Usage};
+use zephyrfs_core::upgrade::UpgradeGate;
+use zephyrfs_core::{Command, Engine as _, Idempotency, Proposal, Usage};
 
 use super::committed_log::CommittedLog;
 use super::each_seed;
@@ -131,11 +132,7 @@ fn new_commands() -> [(Version, Proposal); 6] {
 fn rolling_upgrade_under_load_raises_the_version_and_loses_no_write() {
     // Each seed takes half a minute.
     each_seed(0..2, |seed| async move {
-        let old = if seed % 2 == 0 {
-            Version::FIRST
-        } else {
-            Version(Version::NEWEST.0 - 1)
-        };
+        let old = Version::OLDEST_SERVED;
         assert!(
             new_commands().iter().any(|(needed, _)| *needed > old),
             "add a command of the newest version"
@@ -203,7 +200,7 @@ fn rolling_upgrade_under_load_raises_the_version_and_loses_no_write() {
 #[test]
 fn old_program_on_one_replica_holds_the_version_back_and_cannot_join_later() {
     each_seed(0..4, |seed| async move {
-        let mut sim = start(seed, Version::FIRST).await;
+        let mut sim = start(seed, Version::OLDEST_SERVED).await;
         for name in ["a", "b"] {
             sim.stop(name).await;
             sim.set_newest_version(name, Version::NEWEST);
@@ -212,14 +209,14 @@ fn old_program_on_one_replica_holds_the_version_back_and_cannot_join_later() {
         }
         sim.advance(UPGRADE_AFTER * 2).await;
         let version = sim.status("a").version;
-        assert_eq!(version.current, Version::FIRST);
+        assert_eq!(version.current, Version::OLDEST_SERVED);
         let pending = version.pending.unwrap();
         assert!(pending.contains("start the new program on c too"), "{pending}");
 
         // The version does not rise while a replica is down: it could return with the old program.
         sim.stop("c").await;
         sim.advance(UPGRADE_AFTER * 4).await;
-        assert_eq!(sim.status("a").version.current, Version::FIRST);
+        assert_eq!(sim.status("a").version.current, Version::OLDEST_SERVED);
 
         sim.set_newest_version("c", Version::NEWEST);
         sim.start("c").await;
@@ -227,13 +224,63 @@ fn old_program_on_one_replica_holds_the_version_back_and_cannot_join_later() {
 
         sim.crash("c", Crash::PowerCut);
         sim.wipe("c");
-        sim.set_newest_version("c", Version::FIRST);
+        sim.set_newest_version("c", Version::OLDEST_SERVED);
         sim.start("c").await;
         sim.wait_until("the old program is refused", LONG, |sim| {
             let reason = sim.status("c").not_ready;
-            reason.is_some_and(|reason| reason.contains("c supports only data version 1"))
+            reason.is_some_and(|reason| reason.contains("c supports only data version 16"))
         })
         .await;
+        register_nodes(&sim).await;
+        sim.assert_no_failures();
+    });
+}
+
+#[test]
+fn new_cluster_has_the_newest_version_before_its_first_command() {
+    each_seed(0..4, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        sim.timing.upgrade_after = Duration::from_hours(1);
+        sim.timing.upgrade_gate = UpgradeGate::closed();
+        sim.start_all().await;
+        sim.wait_ready(LONG).await;
+        for name in sim.names() {
+            assert_eq!(sim.status(&name).version.current, Version::NEWEST);
+        }
+        sim.assert_no_failures();
+    });
+}
+
+#[test]
+fn outdated_cluster_names_its_old_replica_and_serves_as_soon_as_that_is_upgraded() {
+    each_seed(0..4, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        sim.timing.upgrade_after = Duration::from_hours(1);
+        sim.set_newest_version("c", Version(15));
+        sim.start_all().await;
+        let message = "a release before 0.19 runs on c;";
+        sim.wait_until("the old replica is named", LONG, |sim| {
+            let reason = sim.status("a").not_ready;
+            reason.is_some_and(|reason| reason.contains(message))
+        })
+        .await;
+        let refused = sim.call("a", |engine| {
+            Box::pin(async move {
+                let write = engine.execute(node("n1"), LONG).await.err();
+                let heartbeat = engine.known_nodes(&["n1".into()]).await.err();
+                [write, heartbeat]
+            })
+        });
+        for error in refused.await.unwrap() {
+            let error = error.unwrap().to_string();
+            assert!(error.contains(message), "{error}");
+        }
+
+        sim.stop("c").await;
+        sim.set_newest_version("c", Version::NEWEST);
+        sim.start("c").await;
+        sim.wait_ready(LONG).await;
+        assert_eq!(sim.status("a").version.current, Version::NEWEST);
         register_nodes(&sim).await;
         sim.assert_no_failures();
     });

@@ -103,8 +103,10 @@ impl Convert<FileResults<FileOutcome>> for wire::CommitUploadsResponse {
 }
 
 fields!(limits: UploadLimits => {
-    max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length, can_compose, requires_encryption, quota,
-    can_keep_attributes, takes_vouchers,
+    max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length, requires_encryption, quota,
+    can_compose: true,
+    can_keep_attributes: true,
+    takes_vouchers: true,
     is_public: limits.public != Publicity::Off,
     is_public_if_encrypted: limits.public == Publicity::IncludingEncrypted,
     timeout_seconds: limits.timeout.as_secs(),

@@ -521,7 +521,7 @@ impl CoordinatorService for Handlers {
                 has_vouched,
             },
         ) = accept(request)?;
-        let recorded_removals = !removed.is_empty() && self.service.copies.records_removals();
+        let recorded_removals = !removed.is_empty();
         let report = ChangeReport {
             chunks,
             removed,

@@ -15,10 +15,9 @@ use zephyrfs_api::health::{self, HealthChecks, Lifecycle, Watchdog};
 use zephyrfs_api::metrics::{CertificateMetrics, DiskMetrics, GrpcRequestsLayer, Metrics, Stalls};
 use zephyrfs_api::rest::Rest;
 use zephyrfs_core::Engine;
-use zephyrfs_core::upgrade::UpgradeGate;
 use zephyrfs_raft::{Files, StartError, serve_peers};
 use zephyrfs_server::http;
-use zephyrfs_service::jobs::{Jobs, ScheduledBackups, UpgradeBackup};
+use zephyrfs_service::jobs::{Jobs, ScheduledBackups};
 use zephyrfs_service::{IdSource, Service};
 use zephyrfs_tls::Port;
 
@@ -269,13 +268,8 @@ impl<'c> Parts<'c> {
         Ok(())
     }
 
-    /// Starts the work that needs a recovered engine.
-    pub(super) fn start_jobs(
-        &self,
-        service: &Arc<Service>,
-        jobs: &Jobs,
-        upgrade_gate: UpgradeGate,
-    ) -> Result<(), AppError> {
+    /// Starts the work that needs a recovered engine with current data.
+    pub(super) fn start_jobs(&self, service: &Arc<Service>, jobs: &Jobs) -> Result<(), AppError> {
         let config = self.config;
         service.start_jobs(jobs);
         if config.auth.mode != AuthMode::Off && config.database.engine == DatabaseEngine::Postgres {
@@ -291,7 +285,6 @@ impl<'c> Parts<'c> {
             "backups on nodes",
             move || async move { node_backups.run().await },
         );
-        jobs.start(UpgradeBackup::new(Arc::clone(&service.backups), upgrade_gate));
         if !config.backup.interval.is_zero() {
             jobs.start(ScheduledBackups::new(
                 Arc::clone(&service.backups),

@@ -1,6 +1,7 @@
 //! The order in which the server starts and stops. `parts` starts each part.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
@@ -11,7 +12,7 @@ use zephyrfs_api::spans::SpanExport;
 use zephyrfs_core::Engine;
 use zephyrfs_core::upgrade::UpgradeGate;
 use zephyrfs_server::{SignalThread, StopSignal};
-use zephyrfs_service::jobs::Jobs;
+use zephyrfs_service::jobs::{Jobs, UpgradeBackup};
 
 use super::error::AppError;
 use super::listeners::{BoundPorts, Listeners};
@@ -23,6 +24,8 @@ use crate::config::Config;
 
 /// Interval between checks for a permanent failure of the engine and for a new leader.
 const ENGINE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs the server until a signal stops it or it fails.
 pub(super) async fn run(config: &Config, mut signals: SignalThread) -> Result<(), AppError> {
@@ -63,7 +66,9 @@ pub(super) async fn run(config: &Config, mut signals: SignalThread) -> Result<()
     }
     let serving = async {
         opened.wait_until_ready().await?;
-        parts.start_jobs(&service, &jobs, upgrade_gate)?;
+        jobs.start(UpgradeBackup::new(Arc::clone(&service.backups), upgrade_gate));
+        wait_for_upgrade(&*engine).await;
+        parts.start_jobs(&service, &jobs)?;
         if engine.totals().value.files == 0 {
             previous_server::warn_if_present(config);
         }
@@ -101,6 +106,19 @@ pub(super) async fn run(config: &Config, mut signals: SignalThread) -> Result<()
     closed?;
     tracing::info!("Coordinator stopped");
     Ok(())
+}
+
+/// Waits while the data is too old to serve, and logs each new reason.
+async fn wait_for_upgrade(engine: &dyn Engine) {
+    let mut logged = String::new();
+    while let Some(reason) = engine.status().version.refusal() {
+        tokio::time::sleep(UPGRADE_CHECK_INTERVAL).await;
+        // A new cluster has its version by now.
+        if reason != logged && engine.status().version.refusal().as_ref() == Some(&reason) {
+            tracing::warn!(reason, "Waiting for the upgrade of the data");
+            logged = reason;
+        }
+    }
 }
 
 fn warn_if_open(config: &Config, open_addresses: &[String]) {

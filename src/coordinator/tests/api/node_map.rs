@@ -3,7 +3,6 @@
 use std::ops::Range;
 
 use serde_json::{Value, json};
-use zephyrfs_core::encoding::Version;
 
 use crate::harness::Replica;
 use crate::harness::rest::items;
@@ -12,7 +11,6 @@ const FILES: usize = 100;
 
 async fn replica_with(nodes: &[&str]) -> Replica {
     let replica = Replica::scripted().await;
-    replica.configure(|script| script.version = Version::NEWEST);
     for id in nodes {
         let node = json!({
             "node_id": id,

@@ -199,7 +199,6 @@ impl PostgresEngine {
                 decided.push(ProposalMutations {
                     id: queued.proposal.id,
                     mutations,
-                    version,
                 });
                 writers.push(&queued.cancellation);
             }

@@ -6,7 +6,6 @@ use zephyrfs_core::{Context, Effects, Envelope, ReadSet, Rejection, View, decide
 use super::claims::{Claim, RowKey};
 use super::queued_command::QueuedCommand;
 use crate::load::{apply, view_for};
-use crate::write::ADDS_USAGE;
 
 pub(super) enum Decision {
     Made(Result<Effects, Rejection>),
@@ -53,9 +52,6 @@ pub(super) fn decide_all(
         }
         let mut rows = named_rows(reads);
         rows.extend(view.chunks.keys().map(|id| RowKey::of(id.as_str())));
-        if context.version < ADDS_USAGE {
-            rows.extend(view.policies.0.keys().map(|prefix| RowKey::of(prefix)));
-        }
         if !has_first_sharers(reads, &view, &current, loaded) || !claim.try_add(&rows) {
             return Decision::Later(rows);
         }

@@ -66,8 +66,8 @@ impl PostgresEngine {
                 .execute(&mut state.connection)
                 .await?;
             }
-            self.maintain_version(state, epoch).await?;
         }
+        self.maintain_version(state, epoch).await?;
         numbered?;
         state.disk_full = None;
         Ok(())

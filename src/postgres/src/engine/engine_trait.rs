@@ -103,6 +103,8 @@ impl Engine for PostgresEngine {
     }
 
     async fn known_nodes(&self, nodes: &[NodeId]) -> Result<At<Vec<Option<KnownNode>>>, EngineError> {
+        // Heartbeats are acknowledged before they are written.
+        self.check_served()?;
         let index = self.index();
         let query = async |connection: &mut Session| nodes_by_id(connection, nodes).await;
         let known = self.read("beating", query).await?;

@@ -265,7 +265,6 @@ impl PostgresEngine {
         let decided = [ProposalMutations {
             id: proposal.id,
             mutations: &effects.mutations,
-            version: context.version,
         }];
         let write = self
             .with_timeout(Write::prepare(&mut transaction, &decided, loaded))

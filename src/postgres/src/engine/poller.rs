@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use sqlx::query_scalar;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use super::clock::LeaderClock;
 use super::lease::{Candidate, release};
 use super::service_state::Outage;
 use super::start::{PostgresEngine, RunState, StartError, new_service_id};
+use crate::alterations;
 use crate::error::StoreError;
 use crate::schema::{self, SchemaError};
 use crate::session::Session;
@@ -50,8 +50,6 @@ pub(super) struct PollerState {
     pub(super) leader_clock: Option<LeaderClock>,
     /// Last time that a write of this instance failed because the disk was full.
     pub(super) disk_full: Option<Instant>,
-    /// Background task that alters the tables, if any.
-    pub(super) altering: JoinSet<()>,
 }
 
 impl PollerState {
@@ -160,7 +158,6 @@ impl PostgresEngine {
                     clock: None,
                     leader_clock: None,
                     disk_full: None,
-                    altering: JoinSet::new(),
                 })
             }
         };
@@ -225,6 +222,13 @@ impl PostgresEngine {
             added
                 .unwrap_or_else(|_| Err(StoreError::no_response(MIGRATION_TIMEOUT).into()))
                 .map_err(|error| self.handle_schema_error(error))?;
+        }
+        if previous.service_id.is_empty() && !with_timeout(alterations::are_made(&mut connection)).await? {
+            let altering = alterations::alter_old_tables(&self.connector);
+            let altered = tokio::time::timeout(MIGRATION_TIMEOUT, altering).await;
+            altered
+                .unwrap_or_else(|_| Err(StoreError::no_response(MIGRATION_TIMEOUT)))
+                .map_err(|error| self.handle_schema_error(error.into()))?;
         }
         Ok(connection)
     }

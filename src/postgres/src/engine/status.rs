@@ -11,9 +11,10 @@ impl PostgresEngine {
         let seen = self.last_poll.borrow().clone();
         let leads = self.shared.leader_epoch();
         let index = AppliedIndex::new(seen.last_sequence);
-        let not_ready = seen.unavailable_reason();
+        let outage = seen.unavailable_reason();
+        let version = self.version_status(&seen);
         // Without the database no instance is healthy.
-        let is_healthy = |instance: &Instance| instance.is_online && not_ready.is_none();
+        let is_healthy = |instance: &Instance| instance.is_online && outage.is_none();
         let healthy = seen
             .instances
             .iter()
@@ -22,12 +23,12 @@ impl PostgresEngine {
         EngineStatus {
             engine: "postgres",
             cluster_id: seen.service_id.clone(),
-            leader: seen.leader.clone().filter(|_| not_ready.is_none()),
+            leader: seen.leader.clone().filter(|_| outage.is_none()),
             leader_address: seen
                 .leader_address
                 .as_deref()
                 .map(str::to_owned)
-                .filter(|_| not_ready.is_none()),
+                .filter(|_| outage.is_none()),
             leads: leads.is_some(),
             term: leads.unwrap_or(seen.epoch),
             committed: index,
@@ -38,8 +39,8 @@ impl PostgresEngine {
                 .iter()
                 .map(|instance| member(instance, is_healthy(instance)))
                 .collect(),
-            version: self.version_status(&seen),
-            not_ready,
+            not_ready: outage.clone().or_else(|| version.refusal()),
+            version,
             failed: seen.startup_error,
             database_problem: self.writes.problem(),
             is_nearly_full: false,

@@ -1,6 +1,6 @@
 //! The data version of the service. It rises when all instances support a newer one.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use zephyrfs_core::Proposal;
 use zephyrfs_core::encoding::{Version, encode};
@@ -10,25 +10,27 @@ use zephyrfs_core::upgrade::{ReplicaVersion, UpgradeStep};
 use super::poller::PollerState;
 use super::service_state::PollResult;
 use super::start::PostgresEngine;
-use crate::alterations;
 use crate::error::StoreError;
 use crate::schema;
 
-/// Pauses after a table was locked, and after other failures to alter it.
-const LOCKED_PAUSE: Duration = Duration::from_secs(3);
-const FAILED_PAUSE: Duration = Duration::from_secs(60);
-
 impl PollResult {
-    /// The version that instances may write. An old instance may start while the version rises; then the others wait
-    /// until it is gone.
+    /// The version that instances may write. An instance of the previous release may start while the version rises; then
+    /// the others wait until it is gone.
     pub(super) fn writable_version(&self) -> Version {
         let online = self.instances.iter().filter(|instance| instance.is_online);
         let oldest = online.map(|instance| instance.newest_version).min();
-        oldest.map_or(self.version, |oldest| oldest.min(self.version))
+        let writable = oldest.map_or(self.version, |oldest| oldest.min(self.version));
+        writable.max(Version::OLDEST_SERVED)
     }
 
     fn replica_versions(&self) -> Vec<ReplicaVersion<'_>> {
-        let replicas = self.instances.iter().map(|instance| ReplicaVersion {
+        // While nothing is served, a killed instance must not hold the version back. If it returns, it refuses the tables.
+        let is_served = self.version >= Version::OLDEST_SERVED;
+        let awaited = self
+            .instances
+            .iter()
+            .filter(|instance| is_served || instance.is_online);
+        let replicas = awaited.map(|instance| ReplicaVersion {
             name: &instance.name,
             newest: Some(instance.newest_version),
             is_recent: instance.is_online,
@@ -74,12 +76,8 @@ impl PostgresEngine {
         state: &mut PollerState,
         epoch: u64,
     ) -> Result<(), StoreError> {
-        let is_prepared = alterations::allows_new_values(&mut state.connection).await?;
-        if !is_prepared || !alterations::has_node_index(&mut state.connection).await? {
-            self.start_altering(state);
-        }
         let step = self.upgrade_step(&self.last_poll.borrow());
-        let is_due = is_prepared && matches!(step, UpgradeStep::RaiseTo(_));
+        let is_due = matches!(step, UpgradeStep::RaiseTo(_));
         if self.options.upgrade_gate.passes(is_due.then_some(epoch))
             && let UpgradeStep::RaiseTo(version) = step
             && schema::raise_version(&mut state.connection, version, epoch).await?
@@ -89,23 +87,21 @@ impl PostgresEngine {
         Ok(())
     }
 
-    fn start_altering(&self, state: &mut PollerState) {
-        // A panic of the task was already logged.
-        let _ended = state.altering.try_join_next();
-        if !state.altering.is_empty() {
-            return;
+    /// Returns an error while the data is too old to serve.
+    pub(super) fn check_served(&self) -> Result<(), EngineError> {
+        let seen = self.last_poll.borrow();
+        if seen.version >= Version::OLDEST_SERVED {
+            return Ok(());
         }
-        let connector = self.connector.clone();
-        state.altering.spawn(async move {
-if let Err(error) = alterations::alter_used_tables(&connector).await {
-tracing::warn!(%error, "Cannot alter the tables for this release; retrying (see docs/operations/upgrading.md)");
-let is_locked = matches!(error, StoreError::Conflict(_));
-tokio::time::sleep(if is_locked { LOCKED_PAUSE } else { FAILED_PAUSE }).await;
-}});
+        let reason = seen
+            .unavailable_reason()
+            .or_else(|| self.version_status(&seen).refusal());
+        reason.map_or(Ok(()), |reason| Err(EngineError::Unavailable { reason }))
     }
 
     /// Returns an error if the cluster cannot store the content of a command yet.
     pub(super) fn check_supported(&self, proposal: &Proposal) -> Result<(), EngineError> {
+        self.check_served()?;
         let current = self.writable_version();
         if current >= Version::NEWEST {
             return Ok(());

@@ -1,18 +1,19 @@
-//! Upgrade of tables that are in use, and the index of copies by node.
+//! Upgrade of old tables, and the index of copies by node.
 
 use std::time::Duration;
 
 use sqlx::{Connection as _, Executor as _, PgConnection};
 use zephyrfs_core::engine::Engine as _;
+use zephyrfs_core::upgrade::UpgradeGate;
 
-use super::support::{MAX_WAIT, database, file, options, register_nodes, sql, start, start_with, wait_until};
+use super::support::{MAX_WAIT, database, file, options, register_nodes, sql, start, wait_until};
 use crate::PostgresEngine;
 
 const NAME: &str = "alterations";
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test postgres"]
-async fn upgrade_waits_for_a_backup_and_replaces_an_interrupted_index() {
+async fn old_tables_are_altered_at_opening_and_take_writes_only_after_the_upgrade() {
     let url = database(NAME);
     start(&url, "one").await.stop().await;
     sql(
@@ -25,22 +26,36 @@ async fn upgrade_waits_for_a_backup_and_replaces_an_interrupted_index() {
         .execute("BEGIN; LOCK tasks IN ACCESS SHARE MODE")
         .await
         .unwrap();
+    let gate = UpgradeGate::closed();
     let mut options = options(&url, "one");
-    options.upgrade_after = Duration::ZERO;
-    let engine = start_with(options).await;
-    register_nodes(&engine).await;
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    engine.execute(file("f", 5), MAX_WAIT).await.unwrap();
-    let scanned = listed(&engine, "n1").await;
-    assert_eq!(scanned.len(), 5);
-    let version = || sql(NAME, "SELECT version FROM schema_version");
-    assert_eq!(version(), "6");
+    options.upgrade_after = Duration::from_hours(1);
+    options.upgrade_gate = gate.clone();
+    let engine = PostgresEngine::start(options).unwrap();
+    wait_until("the instance waits for the table", || {
+        engine
+            .status()
+            .not_ready
+            .is_some_and(|reason| reason.contains("conflict"))
+    })
+    .await;
 
     backup.close().await.unwrap();
-    wait_until("the data version is upgraded", || version() != "6").await;
+    engine.recovered().await.unwrap();
     let is_valid = "SELECT indisvalid FROM pg_index WHERE indexrelid = to_regclass('chunk_replicas_by_node')";
-    wait_until("the index is built", || sql(NAME, is_valid) == "t").await;
-    assert_eq!(listed(&engine, "n1").await, scanned);
+    assert_eq!(sql(NAME, is_valid), "t");
+    wait_until("the leader asks for its backup", || {
+        gate.is_awaited(engine.status().term)
+    })
+    .await;
+    let refused = engine.execute(file("f", 5), MAX_WAIT).await.unwrap_err();
+    assert!(refused.to_string().contains("data version 6"), "{refused}");
+    assert!(engine.status().not_ready.is_some());
+
+    gate.open();
+    wait_until("the instance is ready", || engine.status().not_ready.is_none()).await;
+    register_nodes(&engine).await;
+    engine.execute(file("f", 5), MAX_WAIT).await.unwrap();
+    assert_eq!(listed(&engine, "n1").await.len(), 5);
     engine.stop().await;
 }
 

@@ -28,7 +28,7 @@ use crate::PostgresEngine;
 use crate::error::StoreError;
 use crate::load::{LoadMode, load};
 use crate::session::Session;
-use crate::write::{ADDS_USAGE, ProposalMutations, Write};
+use crate::write::{ProposalMutations, Write};
 
 /// Number of concurrent workers.
 const WORKERS: usize = 8;
@@ -360,7 +360,6 @@ async fn move_out_of_an_inner_quota_competes_with_a_new_file() {
     let moved = ProposalMutations {
         id: file("unused", 0).id,
         mutations: &[Mutation::PutPolicy("a/b/".to_owned(), inner)],
-        version: ADDS_USAGE,
     };
     let write = Write::prepare(&mut session, &[moved], loaded).await.unwrap();
     engine.execute(file("a/new", 1), MAX_WAIT).await.unwrap();

@@ -97,7 +97,6 @@ impl StoreUnderTest for Tables {
             let decided = ProposalMutations {
                 id: envelope.proposal.id,
                 mutations: &effects.mutations,
-                version: context.version,
             };
             let write = Write::prepare(&mut transaction, &[decided], loaded)
                 .await

@@ -24,7 +24,6 @@ use crate::tables::{
     chunks, cluster, events, files, heartbeats, nodes, releases, requests, sharers, tasks, tokens,
 };
 
-pub(crate) use policy_usage::ADDS_USAGE;
 pub(crate) use proposal_mutations::ProposalMutations;
 pub(crate) use record::ChangeRecord;
 
@@ -65,7 +64,7 @@ impl Write {
         }
         let (mut view, mut records) = (Cow::Borrowed(&loaded.view), Vec::new());
         for one in decided {
-            records.push(record(one, &view));
+            records.push(record(one.mutations, &view));
             if records.len() < decided.len() {
                 apply(view.to_mut(), one.mutations);
             }
@@ -75,8 +74,7 @@ impl Write {
         write_rows(&mut statement, &plan, &loaded)?;
         insert_events(&mut statement, decided, &records, &loaded)?;
         // Last, because other writers wait for these rows from here until the commit.
-        let version = decided.iter().map(|one| one.version).min().unwrap_or_default();
-        write_policies(&mut statement, &plan.policies, &loaded, version)?;
+        write_policies(&mut statement, &plan.policies, &loaded)?;
         Ok(Self { statement, records })
     }
 

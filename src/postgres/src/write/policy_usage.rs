@@ -1,6 +1,5 @@
 //! Writes policies. Every file below one changes its usage, so writers add their differences instead of replacing the row.
 
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::row::PolicyRow;
 
 use super::plan::{Rows, deleted, written};
@@ -10,14 +9,10 @@ use crate::row_versions::{Lock, Versioned};
 use crate::statement::{Statement, WriteMode};
 use crate::tables::policies::{self, AddedUsage};
 
-/// Instances of older releases see only the usage in the row of a policy.
-pub(crate) const ADDS_USAGE: Version = Version(15);
-
 pub(super) fn write_policies(
     statement: &mut Statement,
     rows: &Rows<'_, String, PolicyRow>,
     loaded: &Loaded,
-    version: Version,
 ) -> Result<(), StoreError> {
     if rows.is_empty() {
         return Ok(());
@@ -43,7 +38,7 @@ pub(super) fn write_policies(
         let added = loaded.added_usage.get(prefix).copied().unwrap_or_default();
         let mut row = new.clone();
         let [was, is] = [before, &after].map(|policies| i128::from(policies.usage(prefix).1.get()));
-        if version >= ADDS_USAGE && (new.files, new.bytes, is) != (old.files, old.bytes, was) {
+        if (new.files, new.bytes, is) != (old.files, old.bytes, was) {
             (row.files, row.bytes) = (old.files, old.bytes);
 
             let quota = new.settings.quota.map(|quota| i128::from(quota.get()));

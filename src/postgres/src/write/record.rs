@@ -1,11 +1,9 @@
 //! Records the changes of a write, for watchers and for the totals.
 
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::TaskKey;
-use zephyrfs_core::event::{Change, ChunkChanged, PreviousFile, Recorder};
+use zephyrfs_core::event::{Change, PreviousFile, Recorder};
 use zephyrfs_core::{Mutation, Totals, View};
 
-use super::ProposalMutations;
 use crate::tables::events::Delta;
 use crate::tables::usage::UsageDelta;
 
@@ -27,12 +25,7 @@ impl ChangeRecord {
 const INITIAL_COUNT: u64 = 1 << 62;
 
 /// Compares mutations with the rows that they replace.
-pub(super) fn record(
-    &ProposalMutations {
-        mutations, version, ..
-    }: &ProposalMutations<'_>,
-    view: &View,
-) -> ChangeRecord {
+pub(super) fn record(mutations: &[Mutation], view: &View) -> ChangeRecord {
     let mut totals = Totals::from_counts([INITIAL_COUNT; Totals::COUNTS]);
     let mut recorder = Recorder::new(&mut totals);
     let old_task = |key: &TaskKey| view.tasks.get(key);
@@ -83,11 +76,7 @@ pub(super) fn record(
             | Mutation::DeleteRequest(..) => {}
         }
     }
-    let mut changes = recorder.into_changes();
-    if version < Version::STAGES {
-        // Instances of older releases read the same events.
-        changes.retain(|change| !matches!(change, Change::Chunk(_, ChunkChanged::Reassess)));
-    }
+    let changes = recorder.into_changes();
     let mut delta = [0; Totals::COUNTS];
     for (delta, count) in delta.iter_mut().zip(totals.to_counts()) {
         *delta = count.wrapping_sub(INITIAL_COUNT).cast_signed();
@@ -96,47 +85,5 @@ pub(super) fn record(
         changes,
         delta,
         usage: UsageDelta::from_mutations(mutations, view),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-
-    use zephyrfs_core::encoding::{Version, encode};
-    use zephyrfs_core::id::RequestId;
-    use zephyrfs_core::row::ChunkRow;
-    use zephyrfs_core::units::{ByteSize, Timestamp};
-    use zephyrfs_core::{Mutation, View};
-
-    use super::{ProposalMutations, record};
-
-    #[test]
-    fn new_home_of_a_chunk_is_an_event_only_if_all_instances_can_read_it() {
-        let row = |home: &str| ChunkRow {
-            hash: "h".into(),
-            size: ByteSize::new(1),
-            created_at: Timestamp::EPOCH,
-            home: Some(home.into()),
-            index: 0,
-            sharers: 0,
-            unreferenced_since: None,
-            replicas: Vec::new(),
-            is_lost: false,
-            needs: Vec::new(),
-            other_sizes: Vec::new(),
-            codings: Vec::new(),
-        };
-        let mut view = View::default();
-        view.chunks.insert("c".into(), row("first"));
-        for (version, expected) in [(Version::FIRST, 0), (Version::STAGES, 1)] {
-            let proposal = ProposalMutations {
-                id: RequestId::from_bytes([0; 16]),
-                mutations: &[Mutation::PutChunk("c".into(), row("second"))],
-                version,
-            };
-            let changes = record(&proposal, &view).changes;
-            assert_eq!(changes.len(), expected);
-            assert!(encode(&changes).unwrap().version <= version);
-        }
     }
 }

@@ -22,8 +22,8 @@ const MAX_KEYS: usize = 100;
 const MAX_DEPTH: usize = 16;
 
 impl Access {
-    /// Returns the author for a command that changes `files`. The rules check it together with the change. While they cannot, or
-    /// must not refuse, it is checked here, except for files that `keeps` says the command leaves as they are.
+    /// Returns the author for a command that changes `files`. The rules check it together with the change. While they must not
+    /// refuse, it is checked here, except for files that `keeps` says the command leaves as they are.
     pub(crate) async fn author_for(
         &self,
         files: &[&FileId],
@@ -34,7 +34,7 @@ impl Access {
             context.scope.check_file(file)?;
         }
         let author = context.scope.author();
-        if author == Author::Trusted || context.scope.is_enforced() && self.base.has_authors() {
+        if author == Author::Trusted || context.scope.is_enforced() {
             return Ok(author);
         }
         self.check_owner(files, keeps, context).await?;

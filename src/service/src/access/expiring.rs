@@ -1,7 +1,6 @@
 //! Certificates of replicas that expire soon. Each replica knows only its own, so they tell each other through the state.
 
 use zephyrfs_core::command::TokenChange;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::row::TokenKind;
 use zephyrfs_core::units::Millis;
 
@@ -41,10 +40,8 @@ impl Access {
             .collect();
         let change = match (own, known.first()) {
             (Some(name), known)
-                if self.base.has_version(Version::HISTORY)
-                    && known.is_none_or(|(_, row)| {
-                        row.name != name || now.since(row.created_at) > REPEAT_AFTER
-                    }) =>
+                if known
+                    .is_none_or(|(_, row)| row.name != name || now.since(row.created_at) > REPEAT_AFTER) =>
             {
                 TokenChange::note(name, TokenKind::ExpiringCertificate, Some(REPEAT_AFTER.times(2)))
             }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use zephyrfs_core::ReadSet;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::CopyState;
@@ -53,10 +52,7 @@ impl Access {
                 let reason = format!("node {sender} has no copy of chunk {id} to forward");
                 return Err(ServiceError::Forbidden { reason });
             }
-            // Older replicas cannot check tickets with a size.
-            if self.base.has_version(Version::SIZES) {
-                sizes.insert(id.clone(), chunk.size.get());
-            }
+            sizes.insert(id.clone(), chunk.size.get());
         }
         Ok(sizes)
     }

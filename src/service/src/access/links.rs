@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use zephyrfs_core::command::{PAGE, TokenChange};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::row::{DropRoom, FileRow, Link, LinkOperation, TokenKind, TokenRow};
@@ -82,7 +81,7 @@ impl Access {
     /// Creates a link for the caller.
     ///
     /// # Errors
-    /// [`ServiceError`]; `ClusterRefused` before data version 16, or if the caller has too many links.
+    /// [`ServiceError`]; `ClusterRefused` if the caller has too many links.
     pub async fn create_link(
         &self,
         request: rest::CreateLinkRequest,
@@ -95,9 +94,6 @@ impl Access {
         check_rights(&context.scope, &file, is_read)?;
 
         let At { index, value: own } = self.stored_links(&context).await?;
-        if !self.base.has_version(Version::DIRECTORY) {
-            return Err(refusal("links that can be withdrawn need data version 16"));
-        }
         if own.len() >= MAX_LINKS {
             return Err(refusal(&format!(
                 "these credentials have {MAX_LINKS} links; withdraw some, or wait until they expire"

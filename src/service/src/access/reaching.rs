@@ -38,7 +38,7 @@ impl Access {
         let address = plain_text("address", request.address, self.base.limits.max_address_length)?;
         let mut response = wire::CheckAddressResponse {
             seen_ip: seen_ip(&context),
-            knows_routes: self.base.rules_context().knows_routes(),
+            knows_routes: true,
             relays: self.admission.read().relays.clone(),
             ..Default::default()
         };

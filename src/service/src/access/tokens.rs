@@ -211,7 +211,7 @@ impl Access {
     /// Revokes the certificate with a serial number for ever. `name` is only shown in the list.
     ///
     /// # Errors
-    /// [`ServiceError`]; `Unsupported` before data version 11.
+    /// [`ServiceError`].
     pub async fn revoke_certificate(
         &self,
         serial: &str,

@@ -16,8 +16,8 @@ use crate::base::{Job, JobError};
 pub struct UpgradeBackup {
     backups: Arc<Backups>,
     gate: UpgradeGate,
-    /// The failure can be stored only in the new version.
-    has_unrecorded_failure: bool,
+    /// Data version whose backup has failed. The failure is recorded once the version has risen.
+    failed_at: Option<Version>,
 }
 
 impl UpgradeBackup {
@@ -26,7 +26,7 @@ impl UpgradeBackup {
         Self {
             backups,
             gate,
-            has_unrecorded_failure: false,
+            failed_at: None,
         }
     }
 }
@@ -43,23 +43,24 @@ impl Job for UpgradeBackup {
 
     async fn run(&mut self, _: Duration) -> Result<(), JobError> {
         let backups = &self.backups;
-        if self.gate.is_awaited(backups.base.engine.status().term) {
+        let status = backups.base.engine.status();
+        let version = status.version.current;
+        if self.gate.is_awaited(status.term) {
             let written = backups.write_before_upgrade().await;
             if let Err(error) = &written {
                 tracing::error!(%error, "Upgrading the data version without a backup; a rollback needs an older one");
             }
-            self.has_unrecorded_failure = written.is_err();
+            self.failed_at = written.is_err().then_some(version);
             self.gate.open();
         }
-        if self.has_unrecorded_failure
-            && backups.base.has_version(Version::NEWEST)
+        if self.failed_at.is_some_and(|failed_at| failed_at < version)
             && backups.base.cluster_state.get().is_some()
         {
             backups
                 .base
                 .propose_internal(Command::UpdateCluster(UpdateCluster::UpgradedWithoutBackup))
                 .await?;
-            self.has_unrecorded_failure = false;
+            self.failed_at = None;
         }
         Ok(())
     }

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use zephyrfs_core::command::{ChangeToken, TokenChange, UpdateCluster};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::node_backups::Schedule;
 use zephyrfs_core::repair::{CodingRules, RepairPolicy};
@@ -171,7 +170,7 @@ impl Base {
 
     /// Has the backups on nodes replaced soon. If that fails, they only wait for their next round.
     pub(crate) async fn want_node_backups(&self, deadline: Option<Instant>) {
-        if self.configured.node_backup_interval.is_none() || !self.has_version(Version::DIRECTORY) {
+        if self.configured.node_backup_interval.is_none() {
             return;
         }
         let command = Command::UpdateCluster(UpdateCluster::WantBackup);

@@ -21,7 +21,12 @@ use super::{Base, validate};
 impl Base {
     /// Returns the context in which the rules would decide a command now.
     pub(crate) fn rules_context(&self) -> Context {
-        rules_context(&*self.engine)
+        Context {
+            index: self.engine.totals().index,
+            now: self.engine.now(),
+            // Below this version, the engine decides nothing.
+            version: self.engine.status().version.current.max(Version::OLDEST_SERVED),
+        }
     }
 
     /// Returns true if the cluster has at least this data version.
@@ -165,8 +170,7 @@ impl Base {
             return Ok(None);
         };
         let mut key: String = validate::id(&self.limits, "idempotency-key", key)?;
-        // All replicas begin at the same time, so that a retry finds its key at any of them.
-        if let Some(identity) = context.scope.identity().filter(|_| self.has_authors()) {
+        if let Some(identity) = context.scope.identity() {
             key = Idempotency::key_of(&blake3::hash(identity.key().as_bytes()).to_hex()[..32], &key);
         }
         Ok(Some(Idempotency::new(
@@ -176,17 +180,12 @@ impl Base {
         )))
     }
 
-    /// Returns true if the data version has authors, prefixes and tickets.
-    pub(crate) fn has_authors(&self) -> bool {
-        self.has_version(Version::AUTHORS)
-    }
-
-    /// Returns the position of a report, once the state can record it.
+    /// Returns the position of a report.
     pub(crate) fn order_of(
         &self,
         process: Option<&NodeProcess>,
     ) -> Result<Option<ReportOrder>, ServiceError> {
-        let Some(NodeProcess { order, .. }) = process.filter(|_| self.rules_context().tracks_copies()) else {
+        let Some(NodeProcess { order, .. }) = process else {
             return Ok(None);
         };
         let _: String = validate::id(&self.limits, "incarnation", order.incarnation.clone())?;
@@ -244,14 +243,6 @@ impl Admission {
         self.0.try_acquire().map_err(|_| ServiceError::Overloaded {
             reason: "too many writes are waiting; nothing was changed, retry in a moment".to_owned(),
         })
-    }
-}
-
-pub(crate) fn rules_context(engine: &dyn zephyrfs_core::Engine) -> Context {
-    Context {
-        index: engine.totals().index,
-        now: engine.now(),
-        version: engine.status().version.current,
     }
 }
 

@@ -42,7 +42,7 @@ pub use scope::{Caller, Scope};
 pub use settings::Settings;
 
 pub(crate) use deadline::{has_passed, missed_before_write, time_left, wait_until, with_margin};
-pub(crate) use engine::{local, local_at, rules_context};
+pub(crate) use engine::{local, local_at};
 pub(crate) use engine_error::{inconsistent_state, translate, translate_cluster, unexpected_response};
 
 pub(crate) use fingerprint::Fingerprinter;

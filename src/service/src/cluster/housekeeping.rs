@@ -143,10 +143,9 @@ impl<'a> Round<'a> {
         let Some(file) = self.due_release(release).await? else {
             return Ok(());
         };
-        let file = Some(file).filter(|_| self.cluster.base.rules_context().requires_proof());
         let mut last_left = u64::MAX;
         loop {
-            let file = file.clone();
+            let file = Some(file.clone());
             let result = self
                 .execute(Command::ReleaseChunks(ReleaseChunks { release, file }))
                 .await;

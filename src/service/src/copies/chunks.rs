@@ -110,8 +110,6 @@ impl Copies {
             Some(hash) => fingerprint.text(hash.as_str()).finish(),
             None => fingerprint.finish(),
         };
-        // Until the data version has risen, a report cannot name the content.
-        let hash = hash.filter(|_| self.base.rules_context().requires_proof());
         let idempotency = self.base.idempotency(&context, || fingerprint)?;
         let command = Command::UpdateChunkLocations(UpdateChunkLocations {
             chunk,

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_core::command::{HeldChunk, RecordInventory, RecordVerifications};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::CopyState;
@@ -22,7 +21,7 @@ pub struct RejectedCopies(pub Vec<ChunkId>);
 pub struct ChangeReport {
     /// Chunks that it has stored.
     pub chunks: Vec<wire::HeldChunk>,
-    /// Ids of chunks that it no longer has. Ignored unless [`Copies::records_removals`].
+    /// Ids of chunks that it no longer has.
     pub removed: Vec<String>,
     /// Results of its tasks to verify copies.
     pub verifications: Vec<wire::Verification>,
@@ -31,11 +30,6 @@ pub struct ChangeReport {
 }
 
 impl Copies {
-    /// Returns true if the data version allows removals in a [`ChangeReport`].
-    pub fn records_removals(&self) -> bool {
-        self.base.rules_context().tracks_copies()
-    }
-
     /// Records that a node has stored chunks. Repeating it changes nothing.
     ///
     /// # Errors
@@ -74,21 +68,17 @@ impl Copies {
     ) -> Result<At<RejectedCopies>, ServiceError> {
         let node: NodeId = validate::id(&self.base.limits, "node_id", node_id)?;
         context.scope.check(node.as_str())?;
-        let held = validate::stored_chunks(&self.base.limits, chunks, &self.base.rules_context())?;
+        let held = validate::stored_chunks(&self.base.limits, chunks)?;
 
         let settings = self.base.settings();
         let removed = validate::removed_chunks(&self.base.limits, removed)?;
-        let results = validate::verifications(&self.base.limits, verifications, &self.base.rules_context())?;
+        let results = validate::verifications(&self.base.limits, verifications)?;
         let report = RecordInventory {
             node: node.clone(),
             held: held.clone(),
             missing: Vec::new(),
-            removed: if removed.is_empty() || self.records_removals() {
-                removed
-            } else {
-                Vec::new()
-            },
-            is_verified: self.base.has_version(Version::SIZES),
+            removed,
+            is_verified: true,
             order: self.base.order_of(context.process.as_deref())?,
             quarantine: settings.quarantine.into(),
             max_copies: settings.max_nodes_per_chunk,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use zephyrfs_core::Command;
 use zephyrfs_core::command::{ChangeToken, TokenChange};
 use zephyrfs_core::directory::{Directory, host_of};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::EngineStatus;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{Announcement, TokenKind};
@@ -105,7 +104,7 @@ impl DirectoryKeeper {
     /// [`ServiceError`]; the last directory stays in use.
     pub async fn refresh(&self) -> Result<(), ServiceError> {
         let own = self.own.lock().clone();
-        if own.is_none() && self.backups.key_id().is_none() || !self.base.has_version(Version::DIRECTORY) {
+        if own.is_none() && self.backups.key_id().is_none() {
             return Ok(());
         }
         let notes = self.read_notes().await?;

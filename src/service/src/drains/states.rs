@@ -135,9 +135,7 @@ impl Drains {
                 .fresh_node_map(Freshness::default(), context.deadline)
                 .await?;
             warnings.extend(protocol_warning(&node, wanted.unwrap_or(factor), &node_map));
-            if let Some(row) = node_map.node(&node)
-                && self.base.rules_context().remembers_lost_disks()
-            {
+            if let Some(row) = node_map.node(&node) {
                 (missing, _) = self.copies_on_missing_disks(&node, row, context.deadline).await?;
             }
         }

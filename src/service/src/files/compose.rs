@@ -1,7 +1,6 @@
 //! Copies, moves and joins files without transferring their content.
 
 use zephyrfs_core::command::{ComposeFile, Source};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ContentHash, FileId, Stage};
 use zephyrfs_core::row::{Fingerprint, Metadata};
@@ -21,13 +20,12 @@ impl Files {
     /// Makes a file, or a part of one, of stored content.
     ///
     /// # Errors
-    /// [`ServiceError`]; `Rejected` if a source is missing or a condition fails, `Unsupported` before data version 15.
+    /// [`ServiceError`]; `Rejected` if a source is missing or a condition fails.
     pub async fn compose_file(
         &self,
         mut request: wire::ComposeFileRequest,
         context: RequestContext,
     ) -> Result<At<FileOutcome>, ServiceError> {
-        self.require(Version::HISTORY)?;
         self.base.refresh_cluster_state().await?;
         let receipts: Vec<_> = request
             .sources
@@ -136,11 +134,9 @@ impl Files {
             validate::metadata(content_type, metadata)?,
         );
         let target = if part.is_empty() { file } else { file.part(&part) };
-        // Until the data version has risen, a write replaces all attributes.
-        let can_keep = self.base.has_version(Version::ATTRIBUTES);
         Ok(ComposeFile {
-            merges_metadata: merge_metadata && can_keep,
-            keeps_attributes: keep_attributes && can_keep,
+            merges_metadata: merge_metadata,
+            keeps_attributes: keep_attributes,
             removes_sources: remove_sources,
             hash: optional_id(limits, "file_hash", file_hash)?,
             metadata: (clear_metadata || metadata.is_some()).then_some(metadata),

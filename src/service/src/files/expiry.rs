@@ -25,9 +25,6 @@ pub(crate) struct ExpirySchedule {
 impl Files {
     /// Ends what has expired, unless nothing can have.
     pub(super) async fn discard_expired(&self, schedule: &mut ExpirySchedule) -> Result<(), ServiceError> {
-        if !self.has_stages() {
-            return Ok(());
-        }
         self.base.refresh_cluster_state().await?;
         let (mut rules, lifetimes, now) = (
             self.rules(local(), None).await?.value,

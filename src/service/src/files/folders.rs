@@ -226,7 +226,7 @@ impl Files {
     /// Returns a page of a folder.
     ///
     /// # Errors
-    /// [`ServiceError`]; for a moment, `HistoryGone`, or `Unsupported` before data version 15.
+    /// [`ServiceError`]; for a moment, `HistoryGone`.
     pub async fn list_folder(
         &self,
         request: wire::ListFolderRequest,

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, SecondsFormat};
 use zephyrfs_core::Rejection;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::retention::rank_at;
@@ -57,7 +56,6 @@ fn is_same_version(one: &FileRow, other: &FileRow) -> bool {
 impl Files {
     /// Parses a time or an age. An age counts from the time of the cluster, so the client's clock does not matter.
     pub(super) fn moment(&self, text: &str) -> Result<Timestamp, ServiceError> {
-        self.require(Version::HISTORY)?;
         let now = self.base.now();
         let time = DateTime::parse_from_rfc3339(text.trim())
             .map(|time| Timestamp::from_millis(time.timestamp_millis().try_into().unwrap_or(0)));

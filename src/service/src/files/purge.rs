@@ -1,7 +1,6 @@
 //! Removes the content of a file's earlier versions before they expire.
 
 use zephyrfs_core::command::DiscardFiles;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::row::{Fate, FileRow};
@@ -26,14 +25,13 @@ impl Files {
     /// Purges all deleted and replaced versions of one file. A repeated call completes an interrupted one.
     ///
     /// # Errors
-    /// [`ServiceError`]; `Rejected` if the file has no versions, `Unsupported` before data version 16.
+    /// [`ServiceError`]; `Rejected` if the file has no versions.
     pub async fn purge_versions(
         &self,
         request: wire::PurgeVersionsRequest,
         context: RequestContext,
     ) -> Result<At<PurgedVersions>, ServiceError> {
         let wire::PurgeVersionsRequest { file_id, dry_run } = request;
-        self.require(Version::ATTRIBUTES)?;
         let file: FileId = id(&self.base.limits.for_files(), "file_id", file_id)?;
         context.scope.check_file(&file)?;
         let _turn = self.turns.take(0, &context).await?;

@@ -345,9 +345,8 @@ impl Files {
             let Some(known) = chunks.get(&chunk.id) else {
                 continue;
             };
-            let is_overwritten = context.is_some_and(|context| {
-                context.requires_proof() && !context.has_content(known, &chunk.hash, chunk.size)
-            });
+            let is_overwritten =
+                context.is_some_and(|context| !context.has_content(known, &chunk.hash, chunk.size));
             let old_copies = if is_overwritten {
                 known.replicas.len()
             } else {

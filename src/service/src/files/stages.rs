@@ -3,8 +3,7 @@
 use std::time::Instant;
 
 use zephyrfs_core::command::{Author, DiscardFiles, Lifetimes, PAGE, PromoteFile};
-use zephyrfs_core::encoding::Version;
-use zephyrfs_core::engine::{At, EngineError, Freshness};
+use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Fate, FileKind, FileRow};
@@ -17,7 +16,7 @@ use super::catalogue::FileSummary;
 use super::request::FileListQuery;
 use crate::base::{
     Fingerprinter, ListPage, RequestContext, Scope, ServiceError, decode_token_pair, encode_token_pair,
-    translate, unexpected_response, validate,
+    unexpected_response, validate,
 };
 
 /// An upload or a deleted version in a list.
@@ -34,30 +33,9 @@ pub struct StagedFile {
 }
 
 impl Files {
-    /// Returns true if the data version has uploads, deleted versions and policies.
-    pub(super) fn has_stages(&self) -> bool {
-        self.base.has_version(Version::STAGES)
-    }
-
-    pub(super) fn require(&self, version: Version) -> Result<(), ServiceError> {
-        if self.base.has_version(version) {
-            return Ok(());
-        }
-        let status = self.base.engine.status();
-        Err(match status.not_ready {
-            // The replica may not know the version yet.
-            Some(reason) => ServiceError::Unavailable { reason },
-            None => translate(EngineError::unsupported(version, status.version.current), false),
-        })
-    }
-
     /// Returns the time for which a deleted or replaced file without a policy is kept.
     pub(super) fn keep_for(&self) -> Millis {
-        if self.has_stages() {
-            self.lifetimes().deleted
-        } else {
-            Millis::new(0)
-        }
+        self.lifetimes().deleted
     }
 
     pub(super) fn lifetimes(&self) -> Lifetimes {
@@ -191,7 +169,6 @@ impl Files {
             keep_for: self.lifetimes().deleted,
             vouched: self.vouched_copies(vouchers, &context).await?,
         };
-        self.check_commit(&command, context.deadline).await?;
         let result_of = |promoted: &At<Response>| match promoted.value {
             Response::FilePromoted {
                 outcome: FileOutcome::Replaced,

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use zephyrfs_core::command::{Author, BeginUpload, DiscardFiles, PromoteFile, RegisterFile};
 use zephyrfs_core::copies::NodeLookup as _;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::row::{Attributes, FileKind, Metadata, Publicity};
@@ -36,12 +35,6 @@ pub struct UploadLimits {
     pub max_file_id_length: usize,
     /// Time after which an upload expires unless it is begun again.
     pub timeout: Duration,
-    /// The cluster has compositions and metadata.
-    pub can_compose: bool,
-    /// A composition can keep the attributes of its target.
-    pub can_keep_attributes: bool,
-    /// A commit can bring the vouchers of nodes.
-    pub takes_vouchers: bool,
     /// The policy of the file requires encryption.
     pub requires_encryption: bool,
     /// What its policy makes public.
@@ -69,7 +62,7 @@ impl Files {
     /// Returns the limits of uploads. With a file id, they include its quota.
     ///
     /// # Errors
-    /// [`ServiceError`]; `Unsupported` before data version 10.
+    /// [`ServiceError`].
     pub async fn upload_limits(
         &self,
         file_id: String,
@@ -86,7 +79,6 @@ impl Files {
             .base
             .view("the policies", reads, context.freshness, context.deadline)
             .await?;
-        self.require(Version::STAGES)?;
         let quota = file.as_ref().and_then(|file| quota_of(file, &view));
         let room = quota.map_or(u64::MAX, |quota| {
             quota.free.max(0).unsigned_abs() + quota.file_size.unsigned_abs()
@@ -104,9 +96,6 @@ impl Files {
             max_files: self.base.limits.max_files_per_request,
             max_file_id_length: self.base.limits.for_files().max_id_length,
             timeout: self.base.settings().upload_timeout,
-            can_compose: self.base.has_version(Version::HISTORY),
-            can_keep_attributes: self.base.has_version(Version::ATTRIBUTES),
-            takes_vouchers: self.base.has_version(Version::SHARED_ENTRIES),
         };
         Ok(At { index, value })
     }
@@ -114,14 +103,13 @@ impl Files {
     /// Begins or continues uploads, and selects nodes for their chunks. Each has its own result.
     ///
     /// # Errors
-    /// [`ServiceError`] if the request as a whole is invalid; `Unsupported` before data version 10.
+    /// [`ServiceError`] if the request as a whole is invalid.
     pub async fn begin_uploads(
         &self,
         uploads: Vec<wire::NewUpload>,
         avoid_nodes: Vec<String>,
         context: RequestContext,
     ) -> Result<FileResults<BegunUpload>, ServiceError> {
-        self.require(Version::STAGES)?;
         let avoid = validate::node_ids(&self.base.limits, "avoid_nodes", avoid_nodes)?;
         let begin = |upload, context| self.begin_upload(upload, &avoid, context);
         self.for_each_file("uploads", uploads, |upload| upload.chunks.len(), context, begin)
@@ -155,14 +143,13 @@ impl Files {
             author: &author,
             scope: &context.scope,
         };
-        let names_copies = copies > 0 && self.base.rules_context().uploads_avoid_drains();
         let command = |registration: RegisterFile| {
             Command::BeginUpload(BeginUpload {
                 registration,
                 attributes: attributes.clone(),
                 metadata: metadata.clone(),
                 avoid: avoid.to_vec(),
-                copies: if names_copies { copies } else { 0 },
+                copies,
             })
         };
         let begun = self.place_file(placing, command, None, context.deadline).await;
@@ -226,7 +213,6 @@ impl Files {
         uploads: Vec<wire::UploadCommit>,
         context: RequestContext,
     ) -> Result<FileResults<FileOutcome>, ServiceError> {
-        self.require(Version::STAGES)?;
         let commit = |commit: wire::UploadCommit, context: RequestContext| async move {
             let source = self.staged_id(commit.file_id, Stage::Upload, commit.upload_id)?;
             let copies = validate::copies(self.base.settings().max_nodes_per_chunk, commit.copies)?;
@@ -271,33 +257,6 @@ impl Files {
             commit,
         )
         .await
-    }
-
-    /// Checks a commit by the newest rule while the replicas still count copies on draining nodes. A drain that begins after this
-    /// check finds the copies.
-    pub(super) async fn check_commit(
-        &self,
-        commit: &PromoteFile,
-        deadline: Option<Instant>,
-    ) -> Result<(), ServiceError> {
-        let mut rules = self.base.rules_context();
-        if rules.uploads_avoid_drains() || commit.source.stage() != Stage::Upload {
-            return Ok(());
-        }
-        rules.version = Version::NEWEST;
-        let At { index, value: view } = self
-            .base
-            .view(
-                "the upload",
-                commit.composition().reads(),
-                Freshness::default(),
-                deadline,
-            )
-            .await?;
-        commit
-            .composition()
-            .check_copies(&view, &rules)
-            .map_err(|rejection| ServiceError::Rejected { rejection, index })
     }
 
     /// Ends an upload without changing its file.

@@ -2,7 +2,6 @@
 
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::{ReportOrder, VouchedCopy};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_tls::{SignedVoucher, VOUCHER_KEY_CAPABILITY, Voucher};
@@ -20,7 +19,7 @@ impl Files {
         context: &RequestContext,
     ) -> Result<Vec<VouchedCopy>, ServiceError> {
         at_most("vouchers", "vouchers", vouchers.len(), Voucher::MAX_PER_COMMIT)?;
-        if vouchers.is_empty() || !self.base.has_version(Version::SHARED_ENTRIES) {
+        if vouchers.is_empty() {
             return Ok(Vec::new());
         }
         let mut signed: Vec<_> = vouchers

@@ -41,9 +41,7 @@ impl Nodes {
             is_outdated.then_some(Rejection::InventoryNeeded { node })
         };
         self.base.refresh_cluster_state().await?;
-        if check(known.value, known.index, self.base.cluster_state.get().as_ref()).is_none()
-            || !self.base.rules_context().tracks_copies()
-        {
+        if check(known.value, known.index, self.base.cluster_state.get().as_ref()).is_none() {
             return Ok(None);
         }
         // This replica may only be behind.
@@ -56,11 +54,7 @@ impl Nodes {
 
     /// Returns true, and records it, if a node of this cluster has seen a state that is gone.
     pub(super) async fn detect_rollback(&self, context: &RequestContext) -> Result<bool, ServiceError> {
-        let Some(process) = context
-            .process
-            .as_ref()
-            .filter(|_| self.base.rules_context().tracks_copies())
-        else {
+        let Some(process) = context.process.as_ref() else {
             return Ok(false);
         };
         let At { index, value } = self.current_view(Vec::new(), context).await?;

@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use tracing::{info, warn};
 use zephyrfs_core::command::{RegisterNode, ReviewDisks, UnregisterNode};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, NodeWithHeartbeat};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::capability::CLUSTER_ID;
@@ -146,27 +145,14 @@ impl Nodes {
         let cluster_id = self.base.engine.status().cluster_id;
         let last_cluster = capabilities.get(CLUSTER_ID).filter(|id| is_cluster_id(id));
         let is_foreign = last_cluster.is_some_and(|last| *last != cluster_id);
-        // A new cluster has the first data version for a moment, which cannot record where a node came from.
-        if is_foreign
-            && self.base.rules_context().version == Version::FIRST
-            && self.base.engine.totals().value.files == 0
-        {
-            return Err(ServiceError::Unavailable {
-                reason: "the cluster is still being formed".to_owned(),
-            });
-        }
         let is_ahead = is_foreign || self.detect_rollback(&context).await?;
-        let tracks_copies =
-            (is_foreign || context.process.is_some()) && self.base.rules_context().tracks_copies();
         if is_ahead {
             self.doubt_copies_of(&node, context.deadline).await?;
         }
         let command = Command::RegisterNode(RegisterNode {
             node: node.clone(),
-            resumes: tracks_copies
-                && !is_ahead
-                && context.process.as_ref().is_some_and(|process| process.resumes),
-            is_foreign: tracks_copies && is_foreign,
+            resumes: !is_ahead && context.process.as_ref().is_some_and(|process| process.resumes),
+            is_foreign,
             addresses: addresses.clone(),
             capacity,
             capabilities,
@@ -202,17 +188,15 @@ impl Nodes {
 
     /// Puts the copies of a node in doubt that last registered in another cluster, or before the state was restored.
     async fn doubt_copies_of(&self, node: &NodeId, deadline: Option<Instant>) -> Result<(), ServiceError> {
-        if self.base.rules_context().requires_proof() {
-            let command = Command::ReviewDisks(ReviewDisks {
-                restored: vec![node.clone()],
-                ..ReviewDisks::default()
-            });
-            self.base.propose(command, None, deadline).await?;
-            warn!(
-                node_id = %node,
-                "The node last registered in another cluster, or in a newer state. Its copies are not trusted until it has sent an inventory"
-            );
-        }
+        let command = Command::ReviewDisks(ReviewDisks {
+            restored: vec![node.clone()],
+            ..ReviewDisks::default()
+        });
+        self.base.propose(command, None, deadline).await?;
+        warn!(
+            node_id = %node,
+            "The node last registered in another cluster, or in a newer state. Its copies are not trusted until it has sent an inventory"
+        );
         Ok(())
     }
 

@@ -19,7 +19,7 @@ use zephyrfs_runtime::{clock, panics};
 
 use super::node_memory::NodeMemory;
 use super::reservations::Reservations;
-use crate::base::{local, rules_context};
+use crate::base::local;
 
 /// Maximum age of a node map. Heartbeats are not recorded more often either.
 const MAX_AGE: Duration = Duration::from_secs(1);
@@ -94,7 +94,7 @@ impl CachedNodes {
             usage,
             now,
             brake: *policy,
-            can_verify: rules_context(engine).tracks_copies(),
+            can_verify: true,
         };
         let build_map = move || {
             let cached = Self {

@@ -107,11 +107,10 @@ impl Repairer {
         if check.rows_suffice() {
             return Ok(None);
         }
-        let tracks_copies = self.base.rules_context().tracks_copies();
-        let outage = check.outage(tracks_copies);
+        let outage = check.outage(true);
         if let Some(earlier) = self.needed_earlier_id(id, &outage, node_map, deadline).await? {
             return Ok(Some(Obstacle::EarlierId(earlier)));
         }
-        Ok(check.unexplained_chunks(tracks_copies))
+        Ok(check.unexplained_chunks(true))
     }
 }

@@ -40,7 +40,7 @@ impl Repairer {
             .nodes()
             .filter(|node| node.row.is_drained() && self.hidden_copies(node.id, node_map).is_some());
         let needed: Vec<_> = needed.map(|node| node.id.clone()).take(PAGE).collect();
-        if !needed.is_empty() && self.base.rules_context().tracks_copies() {
+        if !needed.is_empty() {
             self.base
                 .propose_internal(Command::ReviewDisks(ReviewDisks {
                     needed,

@@ -1,7 +1,6 @@
 //! Records the ends of outages: of a mass failure, and of each inactive node whose copies have all been replaced.
 
 use zephyrfs_core::command::{ReviewDisks, UpdateCluster};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{PageVerdict, ReplacementCheck, ReplacementChecks};
 use zephyrfs_core::{Command, NodeMap};
@@ -25,9 +24,6 @@ impl Repairer {
         nodes: &NodeMap,
         outages: &mut Outages,
     ) -> Result<(), ServiceError> {
-        if !self.base.has_version(Version::WITNESSES) {
-            return Ok(());
-        }
         if outages.was_stopped && nodes.brake.is_none() {
             self.base.update_cluster_state(UpdateCluster::OutageEnded).await?;
         }

@@ -16,14 +16,11 @@ const SUPERVISION_INTERVAL: Millis = Millis::new(4_000);
 impl Repairer {
     /// As the leader, records that the nodes are supervised. After the state was restored, puts their copies in doubt.
     pub(super) async fn supervise(&self) -> Result<(), ServiceError> {
-        if !self.base.rules_context().requires_proof() {
-            return Ok(());
-        }
         let status = self.base.engine.status();
         let mut row = self.base.read_cluster_state(local()).await?;
         let is_due = row.as_ref().is_none_or(|row| {
             row.cluster_id != status.cluster_id
-                || row.history.is_none() && self.base.rules_context().records_history()
+                || row.history.is_none()
                 || self.base.now().since(row.supervised_at) >= SUPERVISION_INTERVAL
         });
         if is_due {

@@ -61,7 +61,6 @@ impl FromQuery for ListFolderRequest {
     ),
     responses(
         (status = 200, description = "A page of the folder", body = ListFolderResponse),
-        (status = 409, description = "The cluster's data version has no history yet.", body = ErrorBody),
         (status = 410, description = "The history does not reach back to the moment.", body = ErrorBody),
     ),
 )]
@@ -101,7 +100,6 @@ impl FromQuery for GetFileVersionRequest {
     responses(
         (status = 200, description = "The version with its chunks", body = GetFileInfoResponse),
         (status = 404, description = "The version is unknown, or the file did not exist then.", body = GetFileInfoResponse),
-        (status = 409, description = "The cluster's data version has no history yet.", body = GetFileInfoResponse),
         (status = 410, description = "The history does not reach back to the moment.", body = ErrorBody),
     ),
 )]

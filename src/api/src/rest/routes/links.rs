@@ -26,7 +26,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     responses(
         (status = 201, description = "The link", body = LinkRecord),
         (status = 404, description = "There is no such file, or no entry of such a folder.", body = ErrorBody),
-        (status = 409, description = "The fields do not fit the operation, the caller has 1,000 links, or the data version is too old.", body = ErrorBody),
+        (status = 409, description = "The fields do not fit the operation, or the caller has 1,000 links.", body = ErrorBody),
     ),
 )]
 async fn create(

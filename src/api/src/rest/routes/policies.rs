@@ -68,7 +68,7 @@ impl<S: Sync> FromRequestParts<S> for HasPrefix {
     responses(
         (status = 200, description = "The policy, and in a dry run its effect", body = ChangePolicyResponse),
         (status = 404, description = "The request clears all settings of a policy that does not exist.", body = ChangePolicyResponse),
-        (status = 409, description = "There are too many policies, or the data version does not support them yet.", body = ChangePolicyResponse),
+        (status = 409, description = "There are too many policies.", body = ChangePolicyResponse),
     ),
 )]
 async fn set(
@@ -110,7 +110,6 @@ impl FromQuery for Removal {
     responses(
         (status = 200, description = "The policy is removed, or this is a dry run.", body = ChangePolicyResponse),
         (status = 404, description = "The policy is unknown.", body = ChangePolicyResponse),
-        (status = 409, description = "The data version does not support policies yet.", body = ChangePolicyResponse),
     ),
 )]
 async fn remove(

@@ -49,7 +49,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     request_body = CreateTokenRequest,
     responses(
         (status = 201, description = "The token", body = CreatedToken),
-        (status = 409, description = "This role does not allow a storage node or prefixes, or the data version does not support prefixes yet.", body = ErrorBody),
+        (status = 409, description = "This role does not allow a storage node or prefixes.", body = ErrorBody),
     ),
 )]
 pub(in crate::rest) async fn create(
@@ -126,7 +126,6 @@ pub(in crate::rest) async fn revoke(
     request_body = RevokeCertificateRequest,
     responses(
         (status = 200, description = "The certificate is revoked.", body = Success),
-        (status = 409, description = "The cluster's data version does not support certificate revocation yet.", body = ErrorBody),
     ),
 )]
 async fn revoke_certificate(
@@ -149,7 +148,6 @@ async fn revoke_certificate(
     post, path = "/api/v1/tickets", operation_id = "issue_tickets", tag = "access", request_body = IssueTicketsRequest,
     responses(
         (status = 200, description = "The tickets", body = IssueTicketsResponse),
-        (status = 409, description = "The cluster's data version does not support tickets yet.", body = ErrorBody),
     ),
 )]
 async fn issue_tickets(
@@ -227,7 +225,7 @@ async fn check_relay_pass(
     request_body = CreateInvitationRequest,
     responses(
         (status = 200, description = "The invitation", body = CreateInvitationResponse),
-        (status = 409, description = "The cluster is not configured for joining, or its data version is too old.", body = ErrorBody),
+        (status = 409, description = "The cluster is not configured for joining.", body = ErrorBody),
     ),
 )]
 async fn invite(

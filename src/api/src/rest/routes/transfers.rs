@@ -19,7 +19,7 @@ use super::uploads::limits_of_rest;
 use crate::convert::Convert;
 use crate::response_message::RejectionMessage;
 use crate::rest::api_error::ApiError;
-use crate::rest::dto::{ErrorBody, FileId};
+use crate::rest::dto::FileId;
 use crate::rest::request::{FreshnessParams, JsonBody, PathId, ReadContext, Rights, WriteContext};
 use crate::rest::response::{ApiResult, JsonResponse, respond_or_reject};
 use crate::rest::state::RestState;
@@ -42,7 +42,6 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     request_body = BeginCheckedUploadRequest,
     responses(
         (status = 200, description = "The results of the checks and of the begin", body = BeginCheckedUploadResponse),
-        (status = 409, description = "The cluster's data version does not support uploads yet.", body = ErrorBody),
     ),
 )]
 async fn begin_checked(
@@ -61,7 +60,7 @@ async fn begin_checked(
     let reading = rights.for_read("GetUploadLimits", None, &context).await?;
     let At { index, value: limits } = files.upload_limits(file_id.clone(), reading).await?;
     let limits = limits_of_rest(limits, &state);
-    let failed_check = if upload.file_size > limits.max_file_size || !limits.can_compose {
+    let failed_check = if upload.file_size > limits.max_file_size {
         Some("limits")
     } else {
         let listing = rights.for_read("ListFiles", Some(index), &context).await?;

@@ -45,7 +45,6 @@ fn respond_to_files<T, B: Convert<FileResults<T>>>(results: FileResults<T>) -> J
     params(("id" = Option<FileId>, Query, description = "File whose quota limits the size too"), FreshnessParams),
     responses(
         (status = 200, description = "The limits", body = UploadLimits),
-        (status = 409, description = "The cluster's data version does not support uploads yet.", body = ErrorBody),
     ),
 )]
 async fn limits(
@@ -77,7 +76,6 @@ pub(super) fn limits_of_rest(mut limits: zephyrfs_service::UploadLimits, state: 
     post, path = "/api/v1/uploads", operation_id = "begin_uploads", tag = "files", request_body = BeginUploadsRequest,
     responses(
         (status = 200, description = "A result for each upload", body = BeginUploadsResponse),
-        (status = 409, description = "The cluster's data version does not support uploads yet.", body = ErrorBody),
     ),
 )]
 async fn begin(
@@ -103,7 +101,6 @@ async fn begin(
     params(BatchIdempotencyParams), request_body = CommitUploadsRequest,
     responses(
         (status = 200, description = "A result for each upload", body = CommitUploadsResponse),
-        (status = 409, description = "The cluster's data version does not support uploads yet.", body = ErrorBody),
     ),
 )]
 async fn commit(
@@ -217,7 +214,6 @@ async fn restore(
     responses(
         (status = 200, description = "No version of the file has content any more.", body = PurgeVersionsResponse),
         (status = 404, description = "The file has no versions.", body = PurgeVersionsResponse),
-        (status = 409, description = "The cluster's data version is too old.", body = PurgeVersionsResponse),
     ),
 )]
 async fn purge(
@@ -239,7 +235,7 @@ async fn purge(
     responses(
         (status = 200, description = "The target has the content of the sources.", body = ComposeFileResponse),
         (status = 404, description = "A source is unknown.", body = ComposeFileResponse),
-        (status = 409, description = "A chunk has too few copies, or the cluster's data version is too old.", body = ComposeFileResponse),
+        (status = 409, description = "A chunk has too few copies.", body = ComposeFileResponse),
         (status = 412, description = "A source or the target has another hash.", body = ErrorBody),
         (status = 507, description = "The file would exceed a quota.", body = ComposeFileResponse),
     ),

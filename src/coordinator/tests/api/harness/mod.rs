@@ -64,7 +64,6 @@ pub(crate) struct Setup {
     pub(crate) backend: Backend,
     /// The engine's clock follows real time. Otherwise only [`Replica::advance_clock`] moves it.
     pub(crate) clock_runs: bool,
-    pub(crate) version: Version,
     pub(crate) phase: Phase,
     pub(crate) limits: Limits,
     pub(crate) policy: Settings,
@@ -78,7 +77,6 @@ impl Setup {
         Box::new(Self {
             backend,
             clock_runs: false,
-            version: Version::NEWEST,
             phase: Phase::Serving,
             limits: Limits::default(),
             policy: Settings {
@@ -338,7 +336,7 @@ async fn start_engine(settings: &Setup, disk: Arc<dyn Disk>, clock: Arc<AtomicU6
         }),
         cache_size: 16 << 20,
         max_pending_bytes: 64 << 20,
-        newest_version: settings.version,
+        newest_version: Version::NEWEST,
         settings: String::new(),
         observer: Arc::new(zephyrfs_raft::NoopObserver),
         timing: Timing {

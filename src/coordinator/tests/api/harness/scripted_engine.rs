@@ -32,8 +32,6 @@ pub(crate) struct Script {
     pub(crate) leader: Option<&'static str>,
     /// Raft term.
     pub(crate) term: u64,
-    /// Data version of the cluster.
-    pub(crate) version: Version,
     /// Address of the leader for clients.
     pub(crate) leader_address: Option<&'static str>,
     /// Reason why this replica is not ready.
@@ -93,7 +91,6 @@ impl ScriptedEngine {
             script: Mutex::new(Script {
                 leader: Some("b"),
                 term: 3,
-                version: Version::default(),
                 leader_address: Some("b.example:8080"),
                 not_ready: None,
                 stalled: None,
@@ -403,7 +400,7 @@ impl Engine for ScriptedEngine {
             address: format!("{name}.example:8092"),
             healthy,
             lag,
-            newest_version: Some(Version::FIRST),
+            newest_version: Some(Version::NEWEST),
             program_version: String::new(),
             settings: String::new(),
         };
@@ -427,7 +424,7 @@ impl Engine for ScriptedEngine {
             ],
             not_ready: script.not_ready.map(str::to_owned),
             version: ClusterVersion {
-                current: script.version,
+                current: Version::NEWEST,
                 pending: None,
             },
             ..EngineStatus::default()

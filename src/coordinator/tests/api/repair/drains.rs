@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tonic::Code;
 use zephyrfs_coordinator::service::{NodeStateRequest, Repair, RequestContext};
-use zephyrfs_core::encoding::Version;
 
 use super::start;
 use crate::harness::Replica;
@@ -412,33 +411,6 @@ async fn drain_has_no_remaining_time_while_it_waits_for_another_node() {
     assert_eq!(has_estimate().await, [false; 3], "running, in maintenance");
     replica.expire("n2").await;
     assert_eq!(has_estimate().await, [false; 3], "stopped");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn commit_does_not_rely_on_a_draining_node_before_the_data_version_rises() {
-    let replica = Replica::start_with(|settings| settings.version = Version(12)).await;
-    for node in ["n1", "n2"] {
-        let body = json!({"node_id": node, "addresses": [format!("{node}:1")], "storage_capacity": 1_000_000_000, "capabilities": {"chunks-http": "1"}});
-        replica.post("/api/v1/nodes/register", body).await;
-    }
-    let hash = "a".repeat(64);
-    let upload = json!({"file_id": "f", "file_name": "f", "file_size": 5, "file_hash": hash, "chunks": [{"hash": hash, "size": 5}]});
-    let begun = replica
-        .post("/api/v1/uploads", json!({"uploads": [upload]}))
-        .await;
-    assert_eq!(store(&replica, &hash).await.len(), 2, "{begun:?}");
-    assert_eq!(replica.post_nothing("/api/v1/nodes/n1/drain").await.status, 200);
-    let commit = async |copies: u32| {
-        let upload =
-            json!({"file_id": "f", "upload_id": begun.body["results"][0]["upload_id"], "copies": copies});
-        replica
-            .post("/api/v1/uploads/commit", json!({"uploads": [upload]}))
-            .await
-            .body["results"][0]
-            .take()
-    };
-    assert_eq!(commit(2).await["refusal"]["error"], "too few copies");
-    assert_eq!(commit(1).await["outcome"], "new");
 }
 
 #[tokio::test(flavor = "multi_thread")]

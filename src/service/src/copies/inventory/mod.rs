@@ -150,11 +150,7 @@ impl Copies {
 
     /// Ends deletions that come from a restored state, so that the inventory shows whether the copies exist.
     async fn revoke_restored_deletions(&self, node: &NodeId, view: &View) -> Result<(), ServiceError> {
-        let Some(cluster) = view
-            .cluster
-            .as_ref()
-            .filter(|_| self.base.rules_context().tracks_copies())
-        else {
+        let Some(cluster) = view.cluster.as_ref() else {
             return Ok(());
         };
         let mut scan = self.base.scan_tasks(Some(node), Freshness::default(), None);
@@ -280,7 +276,7 @@ impl Inventory {
             let problem = format!("must be at most {MAX_CHUNKS} in one inventory");
             return Err(ServiceError::TooLarge(InvalidField::new("chunks", problem)));
         }
-        let held = validate::held_chunks(&self.base.limits, chunks, &self.base.rules_context())?;
+        let held = validate::held_chunks(&self.base.limits, chunks)?;
         self.taken.chunks += held.len() as u64;
         for held in held.chunks(PAGE) {
             for held in held {
@@ -302,7 +298,6 @@ impl Inventory {
     /// [`ServiceError`]; differences that were already recorded remain.
     pub async fn finish(mut self) -> Result<At<InventoryResult>, ServiceError> {
         self.base.refresh_cluster_state().await?;
-        let by_inventory = self.base.rules_context().tracks_copies();
         let node = self
             .base
             .view_of_node(self.node(), local_at(self.index), None)
@@ -311,11 +306,10 @@ impl Inventory {
             .nodes
             .into_values()
             .next();
-        let is_first = by_inventory
-            && node.as_ref().is_some_and(|node| {
-                let cluster = self.base.cluster_state.get();
-                cluster.is_some_and(|cluster| cluster.lacks_first_inventory(node))
-            });
+        let is_first = node.as_ref().is_some_and(|node| {
+            let cluster = self.base.cluster_state.get();
+            cluster.is_some_and(|cluster| cluster.lacks_first_inventory(node))
+        });
         let is_routine = node.as_ref().is_some_and(|node| {
             node.disk.evidence == DiskEvidence::Confirmed
                 && node.drain().is_none()
@@ -332,15 +326,12 @@ impl Inventory {
         } else if !self.expected.is_truncated() {
             review.compared.push((self.node().clone(), self.began));
         }
-        match missing_disk {
-            // Without a state for missing copies, repair records them after its delay.
-            Some(missing) if !by_inventory => self.taken.missing += missing,
-            _ if self.expected.is_complete() && self.absent.is_complete() && !is_first => {}
-            _ => self.find_missing(is_first).await?,
+        if is_first || !self.expected.is_complete() || !self.absent.is_complete() {
+            self.find_missing(is_first).await?;
         }
         if !is_routine || missing_disk.is_some() || self.taken.found + self.taken.missing > 0 {
             self.review(ReviewDisks {
-                by_inventory,
+                by_inventory: true,
                 ..review
             })
             .await?;
@@ -361,14 +352,11 @@ impl Inventory {
     }
 
     async fn review(&mut self, review: ReviewDisks) -> Result<(), ServiceError> {
-        if self.base.rules_context().requires_proof() {
-            self.index = self.index.max(
-                self.base
-                    .propose(Command::ReviewDisks(review), None, None)
-                    .await?
-                    .index,
-            );
-        }
+        let reviewed = self
+            .base
+            .propose(Command::ReviewDisks(review), None, None)
+            .await?;
+        self.index = self.index.max(reviewed.index);
         Ok(())
     }
 

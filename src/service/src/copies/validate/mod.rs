@@ -2,9 +2,7 @@
 
 mod tasks;
 
-use zephyrfs_core::Context;
 use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE, Verification};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
 use zephyrfs_core::row::{Cause, Form, Shard};
 use zephyrfs_proto::coordinator as wire;
@@ -63,17 +61,15 @@ pub(crate) fn location_update(
 pub(crate) fn stored_chunks(
     limits: &Limits,
     chunks: Vec<wire::HeldChunk>,
-    rules: &Context,
 ) -> Result<Vec<HeldChunk>, ServiceError> {
     at_most("chunks", "chunks", chunks.len(), PAGE)?;
-    held_chunks(limits, chunks, rules)
+    held_chunks(limits, chunks)
 }
 
 /// Validates the chunks that a node reported in its inventory.
 pub(crate) fn held_chunks(
     limits: &Limits,
     chunks: Vec<wire::HeldChunk>,
-    rules: &Context,
 ) -> Result<Vec<HeldChunk>, ServiceError> {
     let mut held = Vec::with_capacity(chunks.len());
     for (position, chunk) in chunks.into_iter().enumerate() {
@@ -82,13 +78,10 @@ pub(crate) fn held_chunks(
         let id: ChunkId = id(limits, field("chunk_id"), chunk.chunk_id)?;
         let size = byte_size(field("size"), chunk.size, limits.max_chunk_size)?;
         let named = (!chunk.shard.is_empty()).then(|| shard(&field("shard"), &chunk.shard));
-        // A state from an older backup cannot name shards until its data version has risen.
-        let knows_shards = rules.version >= Version::SHARDS;
         let (hash, form) = match named.transpose()? {
-            Some(shard) if knows_shards && hash.is_empty() => (ContentHash::from(&id), Form::Shard(shard)),
-            Some(shard) if knows_shards => (hash.into(), Form::Split(shard)),
-            Some(_) if hash.is_empty() => continue,
-            Some(_) | None => (hash.into(), Form::Whole),
+            Some(shard) if hash.is_empty() => (ContentHash::from(&id), Form::Shard(shard)),
+            Some(shard) => (hash.into(), Form::Split(shard)),
+            None => (hash.into(), Form::Whole),
         };
         let is_new_shard = chunk.is_new_shard && form != Form::Whole;
         held.push(HeldChunk {
@@ -117,18 +110,13 @@ pub(crate) fn removed_chunks(limits: &Limits, ids: Vec<String>) -> Result<Vec<Ch
 pub(crate) fn verifications(
     limits: &Limits,
     reports: Vec<wire::Verification>,
-    rules: &Context,
 ) -> Result<Vec<Verification>, ServiceError> {
     at_most("verifications", "results", reports.len(), PAGE)?;
     let check = |report: wire::Verification| {
-        let causes = report
-            .unreachable
-            .iter()
-            .zip(&report.causes)
-            .filter(|_| rules.weighs_witnesses());
+        let causes = report.unreachable.iter().zip(&report.causes);
         let mut addresses = Vec::new();
         for (node, address) in report.good.iter().zip(report.addresses) {
-            if rules.knows_routes() && !address.is_empty() {
+            if !address.is_empty() {
                 addresses.push((
                     id(limits, "verifications.good", node.clone())?,
                     plain_text("verifications.addresses", address, limits.max_address_length)?,

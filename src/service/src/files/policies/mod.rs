@@ -6,7 +6,6 @@ mod effect;
 use std::time::{Duration, Instant};
 
 use zephyrfs_core::command::ApplyPolicies;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::retention::Retention;
@@ -120,7 +119,7 @@ impl Files {
     /// Creates, changes or removes a policy.
     ///
     /// # Errors
-    /// [`ServiceError`]; `Rejected` if there is none to remove, `Unsupported` before data version 10.
+    /// [`ServiceError`]; `Rejected` if there is none to remove.
     pub async fn change_policy(
         &self,
         request: wire::SetPolicyRequest,
@@ -132,22 +131,6 @@ impl Files {
             self.base.settings().max_nodes_per_chunk,
             request,
         )?;
-        self.require(Version::STAGES)?;
-        if change.expire_after.flatten().is_some() || change.requires_encryption.flatten().is_some() {
-            self.require(Version::HISTORY)?;
-        } else if !self.base.has_version(Version::HISTORY) {
-            (change.expire_after, change.requires_encryption) = (None, None);
-        }
-        if change.public.flatten().is_some() || change.is_lifecycle_rule {
-            self.require(Version::DIRECTORY)?;
-        } else if !self.base.has_version(Version::DIRECTORY) {
-            change.public = None;
-        }
-        if change.data_shards.flatten().is_some() {
-            self.require(Version::SHARDS)?;
-        } else if !self.base.has_version(Version::SHARDS) {
-            change.data_shards = None;
-        }
         let idempotency = self.base.idempotency(&context, || {
             Fingerprinter::of("change_policy")
                 .text(&format!("{change:?}"))
@@ -260,9 +243,6 @@ impl Files {
 
     /// Applies pending changes of policies; with `all`, also checks the files of the others. Returns the settings of all.
     pub(super) async fn apply_policies(&self, all: bool) -> Result<Vec<PolicySettings>, ServiceError> {
-        if !self.has_stages() {
-            return Ok(Vec::new());
-        }
         let policies = self.base.policies(local(), None).await?;
         for (prefix, row) in &policies.value.0 {
             if all || row.pending.is_some() {

@@ -57,7 +57,6 @@ impl Nodes {
             .process
             .as_ref()
             .is_some_and(|process| process.is_stopping)
-            && self.base.rules_context().tracks_copies()
         {
             // Until it has started again, other nodes must not be stopped because of its copies.
             let command = Command::ReviewDisks(ReviewDisks {
