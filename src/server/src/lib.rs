@@ -9,6 +9,7 @@ pub mod help_files;
 pub mod http;
 mod listen;
 pub mod logging;
+pub mod page;
 pub mod parameters;
 pub mod program;
 mod service_manager;

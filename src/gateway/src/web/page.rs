@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::get;
+use zephyrfs_server::page::SHARED_FILES;
 
 use crate::failure::Result;
 use crate::files::Conditions;
@@ -24,27 +25,46 @@ const HEADERS: [(&str, &str); 4] = [
 ];
 
 macro_rules! files {
-    ($folder:literal: $($name:literal),*) => {
-        [$((concat!("/page/", $name), include_str!(concat!($folder, $name)))),*]
+    ($($name:literal),*) => {
+        [$(($name, include_str!(concat!("static/", $name)))),*]
     };
 }
 
 pub(super) fn router() -> Router<Arc<Gateway>> {
-    let own = files!("static/":
-        "account.js", "actions.js", "api.js", "batches.js", "changes.js", "clashes.js", "downloads.js",
-        "dragging.js", "files.css", "health.js", "history.js", "link.js", "listing.js", "main.js",
-        "names.js", "parts.js", "place.js", "previews.js", "sharing.js", "transfer.js", "uploads.js",
+    let own = files!(
+        "account.js",
+        "actions.js",
+        "api.js",
+        "batches.js",
+        "changes.js",
+        "clashes.js",
+        "downloads.js",
+        "dragging.js",
+        "files.css",
+        "health.js",
+        "history.js",
+        "link.js",
+        "listing.js",
+        "main.js",
+        "names.js",
+        "parts.js",
+        "place.js",
+        "previews.js",
+        "sharing.js",
+        "transfer.js",
+        "uploads.js",
         "viewer.js"
     );
-    let of_status_page = files!("../../../api/src/rest/page/static/": "format.js", "icon.svg", "style.css");
+    let parts = own.into_iter().chain(SHARED_FILES);
+    let parts = parts.map(|(name, content)| (format!("/page/{name}"), content));
     let mut router = Router::new().route("/status", get(status));
-    for (path, content) in own.into_iter().chain(of_status_page).chain([
-        ("/", include_str!("static/index.html")),
-        ("/link", include_str!("static/link.html")),
+    for (path, content) in parts.chain([
+        ("/".to_owned(), include_str!("static/index.html")),
+        ("/link".to_owned(), include_str!("static/link.html")),
     ]) {
-        let kind = mime_guess::from_path(path).first_raw().unwrap_or("text/html");
+        let kind = mime_guess::from_path(&path).first_raw().unwrap_or("text/html");
         router = router.route(
-            path,
+            &path,
             get(async move |request: HeaderMap| respond(kind, content, &request)),
         );
     }

@@ -1,6 +1,9 @@
 //! The files of the page, which are part of the program.
 
+use zephyrfs_server::page::SHARED_FILES;
+
 /// A file with its path below `page/`.
+#[derive(Clone, Copy)]
 pub(super) struct File {
     name: &'static str,
     pub(super) content: &'static str,
@@ -24,9 +27,7 @@ static FILES: &[File] = &[
     file!("changes.js"),
     file!("details.js"),
     file!("dialogs.css"),
-    file!("format.js"),
     file!("health.js"),
-    file!("icon.svg"),
     file!("lit-html-3.3.3/LICENSE"),
     file!("lit-html-3.3.3/lit-html.js"),
     file!("main.js"),
@@ -34,7 +35,6 @@ static FILES: &[File] = &[
     file!("polling.js"),
     file!("problems.js"),
     file!("state.js"),
-    file!("style.css"),
     file!("views.css"),
     file!("views/confirmation.js"),
     file!("views/details.js"),
@@ -53,8 +53,9 @@ static FILES: &[File] = &[
 ];
 
 impl File {
-    pub(super) fn find(name: &str) -> Option<&'static Self> {
-        FILES.iter().find(|file| file.name == name)
+    pub(super) fn find(name: &str) -> Option<Self> {
+        let shared = SHARED_FILES.map(|(name, content)| Self { name, content });
+        FILES.iter().copied().chain(shared).find(|file| file.name == name)
     }
 
     pub(super) fn content_type(&self) -> &'static str {

@@ -46,7 +46,7 @@ pub(super) fn start(request: &HeaderMap) -> Response {
 
 async fn serve(Path(name): Path<String>, uri: Uri, headers: HeaderMap) -> Response {
     match File::find(&name) {
-        Some(file) => respond(file, &headers),
+        Some(file) => respond(&file, &headers),
         None => unknown_route(uri).await.into_response(),
     }
 }

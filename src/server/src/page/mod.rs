@@ -1,0 +1,8 @@
+//! The files that the status page and the file manager share. Each server offers them beside its own, below `page/`.
+
+/// The name and the content of each file.
+pub const SHARED_FILES: [(&str, &str); 3] = [
+    ("format.js", include_str!("format.js")),
+    ("icon.svg", include_str!("icon.svg")),
+    ("style.css", include_str!("style.css")),
+];
