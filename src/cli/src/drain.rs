@@ -186,7 +186,7 @@ async fn poll(
                      have no other copy; `coordinator why node {id}` shows when and why it was unregistered: {text}"
                 )));
             }
-            Err(CliError::Unavailable { attempts }) => {
+            Err(CliError::Unavailable { attempts, .. }) => {
                 // Count this poll too. Otherwise the next one would request the reasons again, which is expensive for a
                 // busy coordinator and could prevent any further progress report.
                 unchanged += 1;

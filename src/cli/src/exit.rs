@@ -2,9 +2,10 @@
 
 use std::io;
 
-use zephyrfs_client::{ApiError, ClientError, RetrySafety, StatusCode};
+use zephyrfs_client::{Cause, ClientError, RetrySafety, StatusCode};
 
 use crate::display::escaped;
+use crate::file::transfer::size;
 
 /// Error that ends a command.
 #[derive(Debug, thiserror::Error)]
@@ -44,10 +45,12 @@ pub enum CliError {
     #[error("{0}")]
     NotFound(String),
     /// No replica could serve the request, or the storage nodes stayed busy. Nothing was changed.
-    #[error("{}", describe_unavailable(attempts))]
+    #[error("{}", describe_unavailable(attempts, *cause))]
     Unavailable {
         /// Each endpoint with the reason why it failed.
         attempts: String,
+        /// Chooses the advice.
+        cause: Option<Cause>,
     },
     /// A write was sent but not confirmed.
     #[error("the outcome is unknown: {attempts}; {advice}")]
@@ -61,29 +64,28 @@ pub enum CliError {
 
 impl From<ClientError> for CliError {
     fn from(error: ClientError) -> Self {
-        ApiError::from(error).into()
-    }
-}
-
-impl From<ApiError> for CliError {
-    fn from(error: ApiError) -> Self {
-        let text = escaped(&error.to_string());
-        if error.is_unknown_route() {
-            return Self::NotFound(format!("{text}; the coordinator may be older than this command"));
-        }
-        match ClientError::from(error) {
-            ClientError::HttpClient(_) | ClientError::Tls(_) => Self::Local(text),
-            ClientError::Rejected {
+        let text = escaped(&format!("{error}{}", hint(&error)));
+        match error {
+            ClientError::NotFound(_)
+            | ClientError::Rejected {
                 status: StatusCode::NOT_FOUND,
                 ..
             } => Self::NotFound(text),
-            ClientError::Rejected { .. } => Self::Rejected(text),
+            ClientError::Rejected { .. }
+            | ClientError::FileRefused { .. }
+            | ClientError::CoordinatorTooOld { .. }
+            | ClientError::Refused(_)
+            | ClientError::Unsupported(_)
+            | ClientError::TooFewCopies { .. }
+            | ClientError::ChunkUnavailable { .. }
+            | ClientError::IdMismatch(_) => Self::Rejected(text),
             ClientError::InvalidResponse { url, problem } => Self::InvalidResponse {
                 url,
                 problem: escaped(&problem),
             },
-            ClientError::Unavailable { attempts } => Self::Unavailable {
+            ClientError::Unavailable { attempts, cause } => Self::Unavailable {
                 attempts: escaped(&attempts),
+                cause,
             },
             ClientError::UnknownOutcome {
                 attempts,
@@ -93,7 +95,32 @@ impl From<ApiError> for CliError {
                 attempts: escaped(&attempts).replace("nothing was changed", "this attempt had no effect"),
                 advice: advice(&retry_safety),
             },
+            _ => Self::Local(text),
         }
+    }
+}
+
+/// Returns the end of a message, which names the option or the command that helps.
+fn hint(error: &ClientError) -> String {
+    match error {
+        ClientError::TooFewCopies { failures, .. } if failures.is_empty() => {
+            ", or use a lower --durability".to_owned()
+        }
+        ClientError::ChunkUnavailable {
+            chunk_id, failures, ..
+        } if failures.is_empty() => {
+            format!("; see `coordinator why chunk {chunk_id}`")
+        }
+        ClientError::IdMismatch(_) => {
+            ". Store it again, or add --opaque-id if the id is not a BLAKE3 or SHA-256 hash".to_owned()
+        }
+        ClientError::TooManyChunks { min_chunk_size, .. } => {
+            format!("; use a --chunk-size of at least {}", size(*min_chunk_size))
+        }
+        ClientError::Exists(_) => "; add --overwrite to replace it".to_owned(),
+        ClientError::UnnamedFolder(_) => "; choose one with --id".to_owned(),
+        ClientError::UnnamedFile(_) => "; add one to --to".to_owned(),
+        _ => String::new(),
     }
 }
 
@@ -112,19 +139,31 @@ fn advice(retry_safety: &RetrySafety) -> String {
     }
 }
 
-fn describe_unavailable(attempts: &str) -> String {
-    if attempts.starts_with(zephyrfs_client::NODES_ARE_BUSY) {
-        return format!("{attempts}; retry later, or raise --timeout");
-    }
-    let advice = if attempts.contains(zephyrfs_client::CERTIFICATE_EXPIRED) {
-        "renew the certificate, or correct the clocks"
-    } else {
-        "check --endpoint or retry"
+fn describe_unavailable(attempts: &str, cause: Option<Cause>) -> String {
+    let advice = match cause {
+        Some(Cause::NodesBusy) => return format!("{attempts}; retry later, or raise --timeout"),
+        Some(Cause::CertificateExpired) => "renew the certificate, or correct the clocks",
+        _ => "check --endpoint or retry",
     };
     format!("no replica could serve the request, nothing was changed: {attempts}; {advice}")
 }
 
 impl CliError {
+    /// Converts the error of a command that makes many writes. It chooses a key for each, and does not accept --idempotency-key.
+    pub(crate) fn of_transfer(error: ClientError) -> Self {
+        match error {
+            ClientError::UnknownOutcome {
+                attempts,
+                retry_safety: RetrySafety::Keyed(_),
+            } => Self::UnknownOutcome {
+                attempts: escaped(&attempts),
+                advice: "check the result with `coordinator file list` before you repeat the command"
+                    .to_owned(),
+            },
+            error => error.into(),
+        }
+    }
+
     /// Returns true if the reader of the output closed the pipe, as `head` does. That is not a failure.
     pub fn is_closed_pipe(&self) -> bool {
         matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
@@ -183,6 +222,7 @@ mod tests {
             (
                 CliError::Unavailable {
                     attempts: String::new(),
+                    cause: None,
                 },
                 4,
             ),

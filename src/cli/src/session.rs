@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::de::DeserializeOwned;
 use zephyrfs_client::api::{ApiCall, Json, Page, Pages};
-use zephyrfs_client::{Api, Client, Credentials, Files, NodeClient, TransferError};
+use zephyrfs_client::{Api, Client, Credentials, Files, NodeClient};
 use zephyrfs_tls::Validity;
 
 use crate::arguments::{ClientArgs, USER_AGENT};
@@ -109,7 +109,7 @@ impl<'w> Session<'w> {
             return Ok(false);
         };
         let exists = match self.catalogue()?.exists(bare).await {
-            Err(TransferError::Client(error)) if error.is_forbidden() => false,
+            Err(error) if error.is_forbidden() => false,
             exists => exists?,
         };
         if exists {

@@ -100,7 +100,6 @@ async fn repair_status(session: &mut Session<'_>) -> Option<RepairRecord> {
     }
 }
 
-/// Returns no answers from a server of an earlier release.
 fn answers(summary: &DataSummary) -> Vec<(&'static str, &HealthAnswer)> {
     let all = [
         ("Can read", &summary.can_read),

@@ -8,30 +8,117 @@ use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
 
 use crate::access::Access;
-use crate::api::Cause;
-use crate::error::CERTIFICATE_EXPIRED;
+use crate::cause::Cause;
+use crate::endpoint::Endpoint;
+use crate::error::ClientError;
+use crate::failover::Setback;
 use crate::request::{Request, RetrySafety};
-use crate::transport::{Http, Resolver, TransportError};
+use crate::response::{cause_of, explain};
+use crate::transport::{Fault, Http, Resolver, TransportError};
 
 /// Sends the timeout to the coordinator. It responds before the client gives up, and so can report the outcome of a
 /// write.
 const REQUEST_TIMEOUT: HeaderName = HeaderName::from_static("request-timeout");
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+/// TLS has one alert for both cases.
+const CERTIFICATE_EXPIRED: &str = "the client certificate has expired or is not valid yet";
+const CERTIFICATE_REVOKED: &str = "the client certificate was revoked; ask an operator for a new one";
 const GRPC_PORT: &str = "this is the gRPC port; the REST API has port 8090 by default";
 /// Protects against endless responses. The description of a file with a million chunks fits.
 const MAX_BODY_BYTES: usize = 512 << 20;
 
-/// Result of one attempt to send a request.
+/// An attempt without a definite response.
 #[derive(Debug)]
-pub(crate) enum AttemptResult {
-    /// A response with any status.
-    Response { status: StatusCode, body: Vec<u8> },
-    /// The request cannot have arrived.
-    NotSent(String),
-    /// There is another service at this address.
-    OtherService(String),
-    /// The request may have arrived, but there was no response.
-    NoResponse(String),
+pub(crate) struct Failure {
+    pub(crate) kind: FailureKind,
+    pub(crate) reason: String,
+}
+
+/// Only after `NoResponse` may the request have taken effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FailureKind {
+    NotSent,
+    /// The host is down, or the line is slow.
+    ConnectTimedOut,
+    CertificateExpired,
+    CertificateRevoked,
+    GrpcPort,
+    /// The replica has answered with status 503.
+    Unavailable(Setback),
+    NoResponse,
+}
+
+impl Failure {
+    pub(crate) const fn no_response(reason: String) -> Self {
+        Self {
+            kind: FailureKind::NoResponse,
+            reason,
+        }
+    }
+
+    /// Returns `None` if the response is definite.
+    pub(crate) fn of_response(status: StatusCode, body: &[u8]) -> Option<Self> {
+        let kind = match status {
+            StatusCode::SERVICE_UNAVAILABLE => {
+                FailureKind::Unavailable(Setback::of_unavailable(cause_of(body)))
+            }
+            StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => FailureKind::NoResponse,
+            _ => return None,
+        };
+        let reason = explain(status, body);
+        Some(Self { kind, reason })
+    }
+
+    fn of_transport(error: TransportError, limit: Duration) -> Self {
+        let (kind, reason) = match (error.fault(), error) {
+            // With TLS 1.3, an alert arrives after the request was sent. The server has not read the request.
+            (Some(Fault::CertificateExpired), _) => {
+                (FailureKind::CertificateExpired, CERTIFICATE_EXPIRED.to_owned())
+            }
+            (Some(Fault::CertificateRevoked), _) => {
+                (FailureKind::CertificateRevoked, CERTIFICATE_REVOKED.to_owned())
+            }
+            (Some(Fault::NotHttp1), _) => (FailureKind::GrpcPort, GRPC_PORT.to_owned()),
+            (_, error @ TransportError::ConnectTimedOut) => (FailureKind::ConnectTimedOut, error.to_string()),
+            (_, TransportError::NotSent(reason)) => (FailureKind::NotSent, reason),
+            (_, TransportError::NoResponse(reason)) => (FailureKind::NoResponse, reason),
+            (_, TransportError::TimedOut) => return Self::timed_out(limit),
+        };
+        Self { kind, reason }
+    }
+
+    fn timed_out(limit: Duration) -> Self {
+        let limit = humantime::format_duration(truncate_to_millis(limit));
+        Self::no_response(format!("no response within {limit}"))
+    }
+
+    pub(crate) const fn setback(&self) -> Setback {
+        match self.kind {
+            FailureKind::Unavailable(setback) => setback,
+            _ => Setback::Unusable,
+        }
+    }
+
+    /// Returns the error of the request if a person has to correct something first.
+    pub(crate) fn as_final(&self, endpoint: &Endpoint) -> Option<ClientError> {
+        match self.kind {
+            FailureKind::CertificateRevoked => Some(ClientError::Rejected {
+                status: StatusCode::UNAUTHORIZED,
+                reason: self.reason.clone(),
+                url: endpoint.to_string(),
+                cause: Some(Cause::CertificateRevoked),
+            }),
+            FailureKind::GrpcPort => Some(ClientError::Unavailable {
+                attempts: self.describe(endpoint),
+                cause: Some(Cause::GrpcPort),
+            }),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn describe(&self, endpoint: &Endpoint) -> String {
+        format!("{endpoint} ({})", self.reason)
+    }
 }
 
 /// Result of opening a stream.
@@ -75,27 +162,17 @@ pub(crate) fn http_client(
 }
 
 /// Requests a stream from `url`. `limit` is the maximum time until the response headers arrive.
-///
-/// # Errors
-/// The reason why there is no response.
-pub(crate) async fn open(http: &Http, url: Url, limit: Duration) -> Result<OpenResult, String> {
+pub(crate) async fn open(http: &Http, url: Url, limit: Duration) -> Result<OpenResult, Failure> {
     let head = tokio::time::timeout(limit, http.send(http.client.get(url))).await;
-    let mut response = match head {
-        Ok(Ok(response)) => response,
-        Ok(Err(error)) => return Err(reason(&error, limit)),
-        Err(_) => return Err(timeout_message(limit)),
-    };
+    let head = head.map_err(|_| Failure::timed_out(limit))?;
+    let mut response = head.map_err(|error| Failure::of_transport(error, limit))?;
     let status = response.status();
     if status.is_success() {
         return Ok(OpenResult::Stream(response));
     }
-    match tokio::time::timeout(limit, read_body(&mut response)).await {
-        Ok(body) => Ok(OpenResult::Response {
-            status,
-            body: body.map_err(|problem| problem.message(limit))?,
-        }),
-        Err(_) => Err(timeout_message(limit)),
-    }
+    let body = tokio::time::timeout(limit, read_body(&mut response, limit)).await;
+    let body = body.map_err(|_| Failure::timed_out(limit))??;
+    Ok(OpenResult::Response { status, body })
 }
 
 /// Sends `request` to `url` and waits at most `limit` for the complete response.
@@ -104,7 +181,7 @@ pub(crate) async fn send_once(
     url: Url,
     request: &Request<'_>,
     limit: Duration,
-) -> AttemptResult {
+) -> Result<(StatusCode, Vec<u8>), Failure> {
     let mut builder = http
         .client
         .request(request.method.clone(), url)
@@ -119,72 +196,25 @@ pub(crate) async fn send_once(
     if let RetrySafety::Keyed(key) = &request.retry_safety {
         builder = builder.header(IDEMPOTENCY_KEY, key.as_str());
     }
-    let mut response = match http.send(builder).await {
-        Ok(response) => response,
-        // With TLS 1.3, the alert arrives after the request was sent. The server has not read the request.
-        Err(error) if is_certificate_expired(&error) => {
-            return AttemptResult::NotSent(CERTIFICATE_EXPIRED.to_owned());
-        }
-        Err(TransportError::NotSent(reason)) => return AttemptResult::NotSent(reason),
-        Err(TransportError::NoResponse(reason)) if Cause::of_connection(&reason) == Some(Cause::GrpcPort) => {
-            return AttemptResult::OtherService(GRPC_PORT.to_owned());
-        }
-        Err(error) => return AttemptResult::NoResponse(reason(&error, limit)),
-    };
-    let status = response.status();
-    match read_body(&mut response).await {
-        Ok(body) => AttemptResult::Response { status, body },
-        Err(problem) => AttemptResult::NoResponse(problem.message(limit)),
-    }
+    let sent = http.send(builder).await;
+    let mut response = sent.map_err(|error| Failure::of_transport(error, limit))?;
+    let body = read_body(&mut response, limit).await?;
+    Ok((response.status(), body))
 }
 
-/// Failure to read a response body.
-enum BodyError {
-    TooLong,
-    Transport(TransportError),
-}
-
-impl BodyError {
-    fn message(&self, limit: Duration) -> String {
-        match self {
-            Self::TooLong => format!("the response exceeds {} MiB", MAX_BODY_BYTES >> 20),
-            Self::Transport(error) => reason(error, limit),
-        }
-    }
-}
-
-async fn read_body(response: &mut reqwest::Response) -> Result<Vec<u8>, BodyError> {
+/// The request has arrived, whatever fails here.
+async fn read_body(response: &mut reqwest::Response, limit: Duration) -> Result<Vec<u8>, Failure> {
+    let broken =
+        |error: reqwest::Error| Failure::no_response(Failure::of_transport(error.into(), limit).reason);
     let mut body = Vec::new();
-    while let Some(part) = response
-        .chunk()
-        .await
-        .map_err(|error| BodyError::Transport(error.into()))?
-    {
+    while let Some(part) = response.chunk().await.map_err(broken)? {
         if body.len() + part.len() > MAX_BODY_BYTES {
-            return Err(BodyError::TooLong);
+            let reason = format!("the response exceeds {} MiB", MAX_BODY_BYTES >> 20);
+            return Err(Failure::no_response(reason));
         }
         body.extend_from_slice(&part);
     }
     Ok(body)
-}
-
-fn reason(error: &TransportError, limit: Duration) -> String {
-    match error {
-        TransportError::TimedOut => timeout_message(limit),
-        other if is_certificate_expired(other) => CERTIFICATE_EXPIRED.to_owned(),
-        other => other.to_string(),
-    }
-}
-
-fn is_certificate_expired(error: &TransportError) -> bool {
-    Cause::of_connection(&error.to_string()) == Some(Cause::CertificateExpired)
-}
-
-fn timeout_message(limit: Duration) -> String {
-    format!(
-        "no response within {}",
-        humantime::format_duration(truncate_to_millis(limit))
-    )
 }
 
 /// Formats a value of `Request-Timeout`. The coordinator does not accept zero.

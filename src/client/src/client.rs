@@ -1,43 +1,27 @@
-//! Failover between endpoints, and retries.
-//!
-//! If an endpoint is unreachable or responds with 503 (nothing was changed), the client tries the next one. After the
-//! last endpoint it starts over, until the timeout expires. The next request starts at the endpoint that responded
-//! last. A [stale](crate::stale) response is used only if no other endpoint has a better one.
-//!
-//! A write that may have arrived is retried only if it has an idempotency key or is idempotent by itself. If no attempt
-//! gets a definite response, the outcome is reported as unknown.
+//! The REST client: its endpoints, credentials and connections. [`Exchange`] carries each request.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::select_ok;
-use parking_lot::Mutex;
 use reqwest::header::{HeaderMap, HeaderValue};
 use reqwest::{StatusCode, Url};
-use serde_json::Value;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use zephyrfs_tls::{ClientFiles, Token, unverified};
 
 use crate::access::Access;
-use crate::api::{ApiError, Cause};
-use crate::attempt::{AttemptResult, http_client, send_once};
+use crate::attempt::{http_client, send_once};
 use crate::endpoint::{Endpoint, Endpoints};
-use crate::error::{CERTIFICATE_EXPIRED, ClientError};
+use crate::error::ClientError;
+use crate::exchange::Exchange;
+use crate::failover::{Connection, Lease, Rotation, Setback};
 use crate::line::Line;
 use crate::request::{Request, RetrySafety};
-use crate::response::{ApiResponse, explain, is_busy, retryable};
-use crate::stale::Staleness;
-use crate::transport::{CONNECT_TIMED_OUT, Http, Transport};
+use crate::response::ApiResponse;
+use crate::transport::{Http, Transport};
 
 /// A running host accepts connections much faster, unless the [`Line`] is slow.
 const MAX_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_millis(500);
-/// Delay before the caller is told why there is no response yet.
-const NOTICE_AFTER: Duration = Duration::from_secs(1);
-/// Time without a response after which an endpoint is probed, and the least time that it gets for the probe.
-const PROBE_TIME: Duration = Duration::from_secs(2);
 
 /// The requests that share connections, and the time for which they do.
 #[derive(Debug, Clone, Copy)]
@@ -76,25 +60,25 @@ impl Reuse {
     }
 }
 
-/// REST client of a coordinator with one or more endpoints. Tasks can share it.
-#[derive(Debug)]
+/// REST client of a coordinator with one or more endpoints. Clones share its credentials, connections and preferred endpoint.
+#[derive(Debug, Clone)]
 pub struct Client {
-    endpoints: Endpoints,
+    pub(crate) endpoints: Endpoints,
     user_agent: &'static str,
     /// Set before the first request.
     access: Arc<OnceLock<Access>>,
-    /// Position of the endpoint that is tried first: the one that responded last.
-    preferred: Arc<AtomicUsize>,
+    pub(crate) rotation: Arc<Rotation>,
     transport: Option<Arc<dyn Transport>>,
-    connections: Arc<Mutex<Option<SharedConnections>>>,
+    pool: Connection<Pool>,
     reuse: Reuse,
-    line: Arc<Line>,
+    pub(crate) line: Arc<Line>,
     /// Headers that identify the caller of a proxy.
     caller: Option<HeaderMap>,
 }
 
+/// Connections that requests share.
 #[derive(Debug)]
-struct SharedConnections {
+struct Pool {
     client: reqwest::Client,
     connect_timeout: Duration,
     /// The client sends it with each request, but its file may have another one by now.
@@ -102,32 +86,25 @@ struct SharedConnections {
     since: Instant,
 }
 
-/// One request with its deadline and its failed attempts.
-struct Exchange<'r> {
-    request: &'r Request<'r>,
-    http: Http,
-    /// `http` may have connections of earlier requests.
-    is_shared: bool,
-    /// A connection has broken, so those beside it are suspect too.
-    has_broken: bool,
-    timeout: Duration,
-    connect_timeout: Duration,
-    deadline: Instant,
-    /// Start of the exchange, or the last response of a busy server.
-    failing_since: Instant,
-    /// Last error of each endpoint.
-    reasons: Vec<String>,
-    /// At least one attempt of a write may have been applied.
-    may_have_taken_effect: bool,
-    /// The best of the stale responses so far.
-    fallback: Option<Fallback>,
+/// The connections that one request uses.
+pub(crate) struct Connections {
+    pub(crate) http: Http,
+    pub(crate) connect_timeout: Duration,
+    /// `None` if each attempt opens a new connection.
+    pool: Option<Lease<Pool>>,
 }
 
-/// A stale response, with the position of its endpoint.
-struct Fallback {
-    position: usize,
-    response: ApiResponse,
-    staleness: Staleness,
+impl Connections {
+    pub(crate) const fn is_shared(&self) -> bool {
+        self.pool.is_some()
+    }
+
+    /// The other connections of a pool may lead to the same replica, so they are dropped together.
+    pub(crate) fn report(&self, setback: Setback) {
+        if let Some(pool) = &self.pool {
+            pool.report(setback);
+        }
+    }
 }
 
 impl Client {
@@ -135,12 +112,12 @@ impl Client {
     #[must_use]
     pub fn new(endpoints: Endpoints, user_agent: &'static str) -> Self {
         Self {
+            rotation: Arc::new(Rotation::new(endpoints.as_slice().len())),
             endpoints,
             user_agent,
             access: Arc::default(),
-            preferred: Arc::default(),
             transport: None,
-            connections: Arc::default(),
+            pool: Connection::default(),
             reuse: Reuse::SINGLE_CALLS,
             line: Arc::default(),
             caller: None,
@@ -161,31 +138,16 @@ impl Client {
         Self {
             caller: Some(headers),
             reuse: Reuse::PROXY,
-            ..self.share()
+            ..self.clone()
         }
     }
 
     /// Returns a client with connections of its own, which the steps of transfers share.
     pub(crate) fn for_transfers(&self) -> Self {
         Self {
-            connections: Arc::default(),
+            pool: Connection::default(),
             reuse: Reuse::TRANSFERS,
-            ..self.share()
-        }
-    }
-
-    /// Returns a client with the same credentials, connections and preferred endpoint.
-    pub(crate) fn share(&self) -> Self {
-        Self {
-            endpoints: self.endpoints.clone(),
-            user_agent: self.user_agent,
-            access: Arc::clone(&self.access),
-            preferred: Arc::clone(&self.preferred),
-            transport: self.transport.clone(),
-            connections: Arc::clone(&self.connections),
-            reuse: self.reuse,
-            line: Arc::clone(&self.line),
-            caller: self.caller.clone(),
+            ..self.clone()
         }
     }
 
@@ -215,24 +177,14 @@ impl Client {
         timeout: Duration,
         notify: impl FnMut(&str),
     ) -> Result<ApiResponse, ClientError> {
-        Ok(self.exchange(request, timeout, notify).await?)
-    }
-
-    /// Like [`Self::send_with_notice`], but a refusal keeps its cause.
-    pub(crate) async fn exchange(
-        &self,
-        request: &Request<'_>,
-        timeout: Duration,
-        mut notify: impl FnMut(&str),
-    ) -> Result<ApiResponse, ApiError> {
         // A URL cannot contain these, so the request would reach another route.
         if let Some(id) = request.path.iter().find(|id| matches!(**id, "" | "." | "..")) {
             return Err(ClientError::Rejected {
                 status: StatusCode::BAD_REQUEST,
                 reason: format!("{id:?} cannot be used as an id"),
                 url: "this client".to_owned(),
-            }
-            .into());
+                cause: None,
+            });
         }
         let proxied = self.caller.clone().map(|headers| {
             let mut request = request.clone();
@@ -240,61 +192,12 @@ impl Client {
             request
         });
         let request = proxied.as_ref().unwrap_or(request);
-        let is_shared = self.reuse.applies_to(&request.retry_safety);
-        let (http, connect_timeout) = self.http_client(timeout, is_shared)?;
-        let mut exchange = Exchange {
-            request,
-            http,
-            is_shared,
-            has_broken: false,
-            timeout,
-            connect_timeout,
-            deadline: Instant::now() + timeout,
-            failing_since: Instant::now(),
-            reasons: Vec::new(),
-            may_have_taken_effect: false,
-            fallback: None,
-        };
-        let mut pause = INITIAL_BACKOFF;
-        let mut is_notified = false;
-        loop {
-            if let Some(result) = self.try_endpoints(&mut exchange).await {
-                if !is_notified && let Some(ignored) = &exchange.fallback {
-                    notify(&format!(
-                        "ignored the response of {}: {}",
-                        ignored.response.url, ignored.staleness.reason
-                    ));
-                }
-                return result;
-            }
-            if let Some(fallback) = exchange.fallback.take() {
-                self.prefer(fallback.position);
-                return Ok(fallback.response);
-            }
-            let retry_time = request
-                .retry_time
-                .saturating_sub(exchange.failing_since.elapsed());
-            let left = exchange.time_left();
-            // With less time, a slow connection could not be distinguished from a slow response.
-            if left <= pause + connect_timeout || retry_time <= pause {
-                return Err(exchange.failure().into());
-            }
-            if !is_notified && timeout - left >= NOTICE_AFTER {
-                is_notified = true;
-                notify(&format!(
-                    "no response yet: {}; retrying for another {} s",
-                    exchange.reasons.join(", "),
-                    left.min(retry_time).as_secs()
-                ));
-            }
-            sleep(pause).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
-        }
+        Exchange::new(self, request, timeout)?.run(notify).await
     }
 
     /// Checks that any replica is healthy. This needs no permission.
     pub(crate) async fn probe(&self, timeout: Duration) -> Result<(), ClientError> {
-        let (http, _) = &self.http_client(timeout, false)?;
+        let http = &self.own_connections(timeout)?.http;
         let check = |url: String| async move {
             let reason = match http
                 .send(http.client.get(format!("{url}/health")).timeout(timeout))
@@ -304,9 +207,7 @@ impl Client {
                 Ok(response) => response.status().to_string(),
                 Err(error) => error.to_string(),
             };
-            Err(ClientError::Unavailable {
-                attempts: format!("{url} ({reason})"),
-            })
+            Err(ClientError::unavailable(format!("{url} ({reason})")))
         };
         select_ok(self.endpoints.urls().map(check).map(Box::pin))
             .await
@@ -315,126 +216,26 @@ impl Client {
 
     /// Makes the next request start at the next endpoint.
     pub fn prefer_next_endpoint(&self) {
-        let next = self.ordered_endpoints().nth(1);
-        self.prefer(next.map_or(0, |(position, _)| position));
+        self.rotation.leave(self.rotation.preferred());
     }
 
-    /// Tries each endpoint once, until one gives a definite response that is not stale.
-    async fn try_endpoints(&self, exchange: &mut Exchange<'_>) -> Option<Result<ApiResponse, ApiError>> {
-        let mut reasons = Vec::new();
-        let mut expiry_refusals = 0;
-        let mut untried = self.endpoints.count();
-        for (position, endpoint) in self.ordered_endpoints() {
-            // Divide the remaining time, so that a replica that hangs leaves time for the others.
-            let share = exchange.time_left() / untried;
-            let mut limit = share.max(self.line.connect_time() * 2).min(exchange.time_left());
-            if exchange.fallback.is_some() {
-                // During an outage, replicas that hang must not hold back the only response for long.
-                limit = limit.min(exchange.connect_timeout + PROBE_TIME);
-            }
-            untried -= 1;
-            if limit <= exchange.connect_timeout {
-                break;
-            }
-            let others: Vec<_> = self
-                .ordered_endpoints()
-                .map(|(_, other)| other)
-                .filter(|other| untried > 0 && !std::ptr::eq(*other, endpoint))
-                .collect();
-            let mut is_line_slower = false;
-            match exchange.attempt(endpoint, &others, limit).await {
-                // A wrong address later in the list must not hide the status of an outage.
-                Ok(Err(error)) if exchange.fallback.is_some() => {
-                    tracing::debug!(%endpoint, %error, "Cannot get a more current response");
-                }
-                Ok(Err(error)) => {
-                    self.prefer(position);
-                    return Some(Err(error));
-                }
-                Ok(Ok(response)) => {
-                    if let Some(staleness) = (exchange.request.staleness)(&response.body) {
-                        exchange.keep_if_fresher(Fallback {
-                            position,
-                            response,
-                            staleness,
-                        });
-                        continue;
-                    }
-                    self.prefer(position);
-                    return Some(Ok(ApiResponse {
-                        follows_unknown_outcome: exchange.may_have_taken_effect,
-                        ..response
-                    }));
-                }
-                Err(reason) => {
-                    if reason == CERTIFICATE_EXPIRED {
-                        expiry_refusals += 1;
-                    }
-                    reasons.push(format!("{endpoint} ({reason})"));
-                    is_line_slower = exchange.fallback.is_none()
-                        && self
-                            .finds_slower_line(&reason, exchange.connect_timeout, exchange.time_left())
-                            .await;
-                }
-            }
-            // One replica may have a wrong clock. If all refuse the certificate, a retry cannot help.
-            if expiry_refusals == self.endpoints.count() {
-                exchange.reasons = reasons;
-                return Some(Err(ApiError::new(
-                    exchange.failure(),
-                    Some(Cause::CertificateExpired),
-                )));
-            }
-            if exchange.may_have_taken_effect && exchange.request.retry_safety == RetrySafety::Unsafe {
-                exchange.reasons = reasons;
-                return Some(Err(exchange.failure().into()));
-            }
-            if is_line_slower || exchange.is_shared && exchange.has_broken {
-                *self.connections.lock() = None;
-                exchange.is_shared = false;
-                (exchange.http, exchange.connect_timeout) = match self.http_client(exchange.timeout, false) {
-                    Ok(renewed) => renewed,
-                    Err(error) => return Some(Err(error.into())),
-                };
-            }
-            if is_line_slower {
-                break;
-            }
-        }
-        if !reasons.is_empty() {
-            exchange.reasons = reasons;
-        }
-        None
-    }
-
-    /// Returns true if an attempt has failed only because its time for the connection was too short. The next one gets more,
-    /// and starts at an endpoint that answers.
-    pub(crate) async fn finds_slower_line(
-        &self,
-        failure: &str,
-        connect_timeout: Duration,
-        time_left: Duration,
-    ) -> bool {
-        if failure != CONNECT_TIMED_OUT || self.transport.is_some() {
+    /// Returns true if a connection has timed out only because its time was too short. The next one gets more, and goes to an
+    /// endpoint that answers.
+    pub(crate) async fn finds_slower_line(&self, connect_timeout: Duration, time_left: Duration) -> bool {
+        if self.transport.is_some() {
             return false;
         }
         // A request takes three more round trips.
         let nearest = Box::pin(self.line.measure(&self.endpoints, time_left / 4)).await;
-        let nearest = nearest.filter(|_| self.line.connect_time() > connect_timeout);
-        nearest.map(|position| self.prefer(position)).is_some()
+        let Some(nearest) = nearest.filter(|_| self.line.connect_time() > connect_timeout) else {
+            return false;
+        };
+        self.rotation.stay(nearest);
+        true
     }
 
-    /// Returns each endpoint with its position, in the order in which they are tried.
-    pub(crate) fn ordered_endpoints(&self) -> impl Iterator<Item = (usize, &Endpoint)> {
-        let endpoints = self.endpoints.as_slice();
-        let (before, from_first) = endpoints.split_at(self.preferred.load(Ordering::Relaxed));
-        let positions = (before.len()..endpoints.len()).chain(0..before.len());
-        positions.zip(from_first.iter().chain(before))
-    }
-
-    /// Makes the next request start at the endpoint at `position`.
-    pub(crate) fn prefer(&self, position: usize) {
-        self.preferred.store(position, Ordering::Relaxed);
+    pub(crate) fn endpoint(&self, position: usize) -> &Endpoint {
+        &self.endpoints.as_slice()[position]
     }
 
     /// Returns the credentials, by default none. Reading the certificates of the system takes time, so it is done only for
@@ -452,154 +253,67 @@ impl Client {
         Ok(self.access.get_or_init(|| access))
     }
 
-    /// Returns the HTTP client for a request with this timeout, and its timeout for connections.
-    pub(crate) fn http_client(
+    /// Returns the connections for a request with this timeout: the shared ones, if it may use them.
+    pub(crate) fn connections_for(
         &self,
+        retry_safety: &RetrySafety,
         timeout: Duration,
-        is_shared: bool,
-    ) -> Result<(Http, Duration), ClientError> {
-        let usual = (timeout / self.endpoints.count() / 4).min(MAX_CONNECT_TIMEOUT);
-        let connect_timeout = usual.max(self.line.connect_time().min(timeout / 2));
-        let access = self.access()?;
-        let create = |reuse_for| {
-            http_client(self.user_agent, connect_timeout, reuse_for, access).map_err(ClientError::HttpClient)
+    ) -> Result<Connections, ClientError> {
+        if !self.reuse.applies_to(retry_safety) {
+            return self.own_connections(timeout);
+        }
+        let connect_timeout = self.connect_timeout(timeout);
+        let token = self.access()?.token.as_ref().map(Token::header);
+        let is_usable = |pool: &Pool| {
+            pool.connect_timeout == connect_timeout
+                && pool.token == token
+                && pool.since.elapsed() < self.reuse.time
         };
-        let client = if is_shared {
-            let reuse_for = self.reuse.time;
-            let token = access.token.as_ref().map(Token::header);
-            let mut shared = self.connections.lock();
-            let current = shared.take().filter(|shared| {
-                shared.connect_timeout == connect_timeout
-                    && shared.token == token
-                    && shared.since.elapsed() < reuse_for
-            });
-            let current = match current {
-                Some(current) => current,
-                None => SharedConnections {
-                    client: create(reuse_for)?,
-                    connect_timeout,
-                    token,
-                    since: Instant::now(),
-                },
-            };
-            shared.insert(current).client.clone()
-        } else {
-            create(Duration::ZERO)?
-        };
-        Ok((
-            Http {
+        let open = || {
+            let client = self.http_client(connect_timeout, self.reuse.time);
+            client.map(|client| Pool {
                 client,
-                transport: self.transport.clone(),
-            },
+                connect_timeout,
+                token: token.clone(),
+                since: Instant::now(),
+            })
+        };
+        let pool = self.pool.try_lease(is_usable, open)?;
+        Ok(Connections {
+            http: self.http(pool.client.clone()),
             connect_timeout,
-        ))
-    }
-}
-
-impl Exchange<'_> {
-    /// Sends the request to one endpoint. Returns the result if the response is definite.
-    ///
-    /// # Errors
-    /// The reason why another attempt is necessary.
-    async fn attempt(
-        &mut self,
-        endpoint: &Endpoint,
-        others: &[&Endpoint],
-        limit: Duration,
-    ) -> Result<Result<ApiResponse, ApiError>, String> {
-        let url = endpoint.resource(&self.request.path, &self.request.query);
-        let may_leave = !others.is_empty() && self.request.retry_safety != RetrySafety::Unsafe;
-        let result = tokio::select! {
-            biased;
-            result = send_once(&self.http, url, self.request, limit) => result,
-            () = hangs(&self.http, endpoint, others), if may_leave => AttemptResult::NoResponse("it hangs".to_owned()),
-        };
-        let (reason, may_have_taken_effect) = match result {
-            // Every response of the REST API is JSON.
-            AttemptResult::Response { status, body }
-                if status == StatusCode::NOT_FOUND && serde_json::from_slice::<Value>(&body).is_err() =>
-            {
-                let attempts =
-                    format!("{endpoint} (there is no REST API at this address; it has port 8090 by default)");
-                return Ok(Err(ClientError::Unavailable { attempts }.into()));
-            }
-            AttemptResult::Response { status, body } => match retryable(status) {
-                Some(may_have_taken_effect) => {
-                    if is_busy(status, &body) {
-                        self.failing_since = Instant::now();
-                    }
-                    (explain(status, &body), may_have_taken_effect)
-                }
-                None if self.request.is_list && status.is_success() => {
-                    return Ok(Ok(ApiResponse::undecoded(endpoint.to_string(), body)));
-                }
-                None => return Ok(ApiResponse::new(endpoint.to_string(), status, &body)),
-            },
-            AttemptResult::NotSent(reason) | AttemptResult::NoResponse(reason)
-                if Cause::of_connection(&reason) == Some(Cause::CertificateRevoked) =>
-            {
-                let error = ClientError::revoked(endpoint.to_string());
-                return Ok(Err(ApiError::new(error, Some(Cause::CertificateRevoked))));
-            }
-            AttemptResult::NotSent(reason) => (reason, false),
-            AttemptResult::OtherService(reason) => {
-                let attempts = format!("{endpoint} ({reason})");
-                return Ok(Err(ClientError::Unavailable { attempts }.into()));
-            }
-            AttemptResult::NoResponse(reason) => {
-                self.has_broken = true;
-                (reason, true)
-            }
-        };
-        if self.request.retry_safety != RetrySafety::ReadOnly {
-            self.may_have_taken_effect |= may_have_taken_effect;
-        }
-        Err(reason)
+            pool: Some(pool),
+        })
     }
 
-    fn keep_if_fresher(&mut self, candidate: Fallback) {
-        let best = self.fallback.as_ref();
-        if best.is_none_or(|best| candidate.staleness.is_fresher_than(&best.staleness)) {
-            self.fallback = Some(candidate);
-        }
+    /// Like [`Self::connections_for`], with a new connection for each attempt.
+    pub(crate) fn own_connections(&self, timeout: Duration) -> Result<Connections, ClientError> {
+        let connect_timeout = self.connect_timeout(timeout);
+        Ok(Connections {
+            http: self.http(self.http_client(connect_timeout, Duration::ZERO)?),
+            connect_timeout,
+            pool: None,
+        })
     }
 
-    fn time_left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
+    fn connect_timeout(&self, timeout: Duration) -> Duration {
+        let usual = (timeout / self.endpoints.count() / 4).min(MAX_CONNECT_TIMEOUT);
+        usual.max(self.line.connect_time().min(timeout / 2))
     }
 
-    fn failure(&self) -> ClientError {
-        let attempts = if self.reasons.is_empty() {
-            "the timeout expired before a request was sent".to_owned()
-        } else {
-            self.reasons.join(", ")
-        };
-        if self.may_have_taken_effect {
-            ClientError::UnknownOutcome {
-                attempts,
-                retry_safety: self.request.retry_safety.clone(),
-            }
-        } else {
-            ClientError::Unavailable { attempts }
-        }
+    fn http_client(
+        &self,
+        connect_timeout: Duration,
+        reuse_for: Duration,
+    ) -> Result<reqwest::Client, ClientError> {
+        http_client(self.user_agent, connect_timeout, reuse_for, self.access()?)
+            .map_err(ClientError::HttpClient)
     }
-}
 
-/// Completes once an endpoint ignores a probe that another one answers. A slow request or a slow link does not look like that.
-async fn hangs(http: &Http, endpoint: &Endpoint, others: &[&Endpoint]) {
-    let probe = |endpoint: &Endpoint| Box::pin(http.send(http.client.get(format!("{endpoint}/live"))));
-    loop {
-        sleep(PROBE_TIME).await;
-        let overtaken = async {
-            let began = Instant::now();
-            select_ok(others.iter().copied().map(probe)).await.ok()?;
-            sleep(PROBE_TIME + began.elapsed() * 4).await;
-            Some(())
-        };
-        tokio::select! {
-            biased;
-            _ = probe(endpoint) => {}
-            Some(()) = overtaken => return,
+    fn http(&self, client: reqwest::Client) -> Http {
+        Http {
+            client,
+            transport: self.transport.clone(),
         }
     }
 }
@@ -627,10 +341,6 @@ pub async fn get_once(
         client: http,
         transport: None,
     };
-    match send_once(&http, url, &Request::get([]), timeout).await {
-        AttemptResult::Response { status, body } => Ok((status, body)),
-        AttemptResult::NotSent(reason)
-        | AttemptResult::OtherService(reason)
-        | AttemptResult::NoResponse(reason) => Err(reason),
-    }
+    let sent = send_once(&http, url, &Request::get([]), timeout).await;
+    sent.map_err(|failure| failure.reason)
 }

@@ -21,10 +21,13 @@ pub mod agent;
 pub mod api;
 mod attempt;
 mod batches;
-mod calls;
+mod cause;
 mod client;
 mod endpoint;
 mod error;
+mod exchange;
+#[doc(hidden)]
+pub mod failover;
 mod files;
 pub mod following;
 mod line;
@@ -44,20 +47,21 @@ mod tests;
 mod transport;
 
 pub use access::Access;
-pub use api::{Api, ApiError, Cause};
+pub use api::Api;
+pub use cause::Cause;
 pub use client::{Client, get_once};
 pub use endpoint::{Endpoints, InvalidEndpoint};
-pub use error::{CERTIFICATE_EXPIRED, ClientError, NODES_ARE_BUSY};
+pub use error::{ClientError, SpoolError};
 pub use files::{
     Change, CopyOptions, Exclusions, Files, FolderSummary, GetOptions, ListOptions, Listing, LocalFiles,
     MAX_CHUNK, Moment, Outcome, PutOptions, ReadFiles, Report, RestoreOptions, StoreOptions, StoredFile,
-    StoredFiles, TransferError, chunking, escape, proxy, read_key,
+    StoredFiles, chunking, escape, proxy, read_key,
 };
 pub use files::{KeyUse, RotateOptions};
 #[doc(hidden)]
 pub use nodes::forwarding;
 pub use nodes::forwarding::Forwarding;
-pub use nodes::{Download, NodeClient, NodeError, RECEIPT, RECEIVED_BYTES, VOUCHER};
+pub use nodes::{Download, NodeClient, NodeError, Obstacle, RECEIPT, RECEIVED_BYTES, VOUCHER};
 pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};
 pub use reqwest::{StatusCode, Url};
 pub use response::ApiResponse;
@@ -66,3 +70,8 @@ pub use transport::{Transport, TransportError};
 pub use zephyrfs_cipher::{CipherError, EncryptionKey};
 pub use zephyrfs_proto::rest;
 pub use zephyrfs_tls::{ClientFiles, CredentialArgs, Credentials, TlsError, Token};
+
+/// Another name of [`ClientError`].
+pub type ApiError = ClientError;
+/// Another name of [`ClientError`].
+pub type TransferError = ClientError;

@@ -94,9 +94,10 @@ impl Replicas {
     }
 
     fn urls(&self) -> Vec<String> {
-        self.client()
-            .ordered_endpoints()
-            .map(|(_, endpoint)| endpoint.to_string())
+        let client = self.client();
+        let order = client.rotation.order();
+        order
+            .map(|position| client.endpoint(position).to_string())
             .collect()
     }
 

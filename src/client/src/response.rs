@@ -5,8 +5,8 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::api::{ApiError, Cause};
-use crate::error::ClientError;
+use crate::ClientError;
+use crate::cause::Cause;
 
 /// Maximum length of the quote from a response that is not JSON, in characters.
 const MAX_QUOTED: usize = 200;
@@ -40,7 +40,7 @@ impl ApiResponse {
     ///
     /// # Errors
     /// `Rejected` or `InvalidResponse`. The caller must handle retryable statuses first.
-    pub(crate) fn new(url: String, status: StatusCode, body: &[u8]) -> Result<Self, ApiError> {
+    pub(crate) fn new(url: String, status: StatusCode, body: &[u8]) -> Result<Self, ClientError> {
         let json = serde_json::from_slice::<Value>(body);
         let failure = json
             .as_ref()
@@ -50,11 +50,12 @@ impl ApiResponse {
         if !status.is_success() || failed {
             let reason = explanation(failure.as_ref(), status, body);
             let name = failure.and_then(|failure| failure.error);
-            let cause = Cause::of_response(status, name.as_deref(), &reason);
-            return Err(ApiError::new(
-                ClientError::Rejected { status, reason, url },
-                cause,
-            ));
+            return Err(ClientError::Rejected {
+                status,
+                reason,
+                url,
+                cause: name.as_deref().and_then(Cause::named),
+            });
         }
         match json {
             Ok(body) => Ok(Self {
@@ -66,8 +67,7 @@ impl ApiResponse {
             Err(error) => Err(ClientError::InvalidResponse {
                 url,
                 problem: format!("not JSON: {error}"),
-            }
-            .into()),
+            }),
         }
     }
 
@@ -114,22 +114,10 @@ impl ApiResponse {
     }
 }
 
-/// Returns `None` if the response with this status is definite. Otherwise the request can be retried, and the value is
-/// true if it may have taken effect nevertheless.
-pub(crate) fn retryable(status: StatusCode) -> Option<bool> {
-    match status {
-        StatusCode::SERVICE_UNAVAILABLE => Some(false),
-        StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => Some(true),
-        _ => None,
-    }
-}
-
-/// Returns true if a failure only means that the server has other work.
-pub(crate) fn is_busy(status: StatusCode, body: &[u8]) -> bool {
-    let Ok(failure) = serde_json::from_slice::<FailureBody>(body) else {
-        return false;
-    };
-    Cause::of_response(status, failure.error.as_deref(), "") == Some(Cause::Overloaded)
+/// Returns the cause that the body of a failure names.
+pub(crate) fn cause_of(body: &[u8]) -> Option<Cause> {
+    let failure: FailureBody = serde_json::from_slice(body).ok()?;
+    Cause::named(&failure.error?)
 }
 
 /// Returns the reason of a failure: the coordinator's message, or else the status with a quote from the body.
@@ -174,7 +162,6 @@ mod tests {
             StatusCode::from_u16(status).unwrap(),
             body.as_bytes(),
         )
-        .map_err(ClientError::from)
     }
 
     #[test]

@@ -15,10 +15,8 @@ use zephyrfs_runtime::panics::{Panicked, blocking};
 pub use crate::nodes::ShardPart;
 
 /// Header with which a client asks for a shard instead of the whole chunk. The node repeats it.
+/// In a refusal, it names the shard that the node has instead.
 pub const SHARD: &str = "shard";
-
-/// Precedes the name of a node's shard at the end of its refusal to send the whole chunk.
-pub const ONLY_SHARD: &str = "this node has only shard ";
 
 /// Time without any answer after which a further node is asked.
 const HEDGE_AFTER: Duration = Duration::from_secs(2);

@@ -5,13 +5,13 @@ use std::time::Duration;
 use reqwest::StatusCode;
 use tokio::time::timeout;
 
-use crate::api::Cause;
-use crate::attempt::{OpenResult, open};
+use crate::attempt::{Failure, FailureKind, OpenResult, open};
+use crate::cause::Cause;
 use crate::client::Client;
 use crate::endpoint::Endpoint;
 use crate::error::ClientError;
 use crate::request::Request;
-use crate::response::{ApiResponse, explain, retryable};
+use crate::response::ApiResponse;
 use crate::transport::Http;
 
 /// Timeout for the next part of a stream. The coordinator sends something at least every ten seconds.
@@ -27,8 +27,7 @@ pub struct Stream {
 
 /// Failure to open a stream at one endpoint.
 enum OpenError {
-    /// The endpoint is unavailable; contains the reason.
-    Retryable(String),
+    Retryable(Failure),
     /// The endpoint no longer has the requested events. Another one may have a longer history.
     TooOld(ClientError),
     /// The other endpoints would respond the same.
@@ -42,37 +41,44 @@ impl Client {
     /// # Errors
     /// `Rejected` and `InvalidResponse` depending on the response; `Unavailable` if no endpoint responded.
     pub async fn open(&self, request: &Request<'_>, timeout: Duration) -> Result<Stream, ClientError> {
-        let (mut http, mut connect_timeout) = self.http_client(timeout, false)?;
-        let mut reasons = Vec::new();
+        let mut connections = self.own_connections(timeout)?;
+        let mut attempts = Vec::new();
+        let mut cause = None;
         let mut too_old = None;
-        for (position, endpoint) in self.ordered_endpoints() {
-            let mut opened = open_at(endpoint, request, &http, timeout).await;
-            if let Err(OpenError::Retryable(reason)) = &opened
-                && self.finds_slower_line(reason, connect_timeout, timeout).await
+        for position in self.rotation.order() {
+            let endpoint = self.endpoint(position);
+            let mut opened = open_at(endpoint, request, &connections.http, timeout).await;
+            if let Err(OpenError::Retryable(failure)) = &opened
+                && failure.kind == FailureKind::ConnectTimedOut
+                && self.finds_slower_line(connections.connect_timeout, timeout).await
             {
-                (http, connect_timeout) = self.http_client(timeout, false)?;
-                opened = open_at(endpoint, request, &http, timeout).await;
+                connections = self.own_connections(timeout)?;
+                opened = open_at(endpoint, request, &connections.http, timeout).await;
             }
             match opened {
                 Ok(stream) => {
-                    self.prefer(position);
+                    self.rotation.stay(position);
                     return Ok(stream);
                 }
-                Err(OpenError::Retryable(reason))
-                    if Cause::of_connection(&reason) == Some(Cause::CertificateRevoked) =>
-                {
-                    return Err(ClientError::revoked(endpoint.to_string()));
+                Err(OpenError::Retryable(failure)) => {
+                    if let Some(error) = failure.as_final(endpoint) {
+                        return Err(error);
+                    }
+                    if failure.kind == FailureKind::CertificateExpired {
+                        cause = Some(Cause::CertificateExpired);
+                    }
+                    attempts.push(failure.describe(endpoint));
                 }
-                Err(OpenError::Retryable(reason)) => reasons.push(format!("{endpoint} ({reason})")),
                 Err(OpenError::TooOld(error)) => too_old = too_old.or(Some(error)),
                 Err(OpenError::Final(error)) => {
-                    self.prefer(position);
+                    self.rotation.stay(position);
                     return Err(error);
                 }
             }
         }
         Err(too_old.unwrap_or_else(|| ClientError::Unavailable {
-            attempts: reasons.join(", "),
+            attempts: attempts.join(", "),
+            cause,
         }))
     }
 }
@@ -94,16 +100,16 @@ async fn open_at(
         }
         OpenResult::Response { status, body } => (status, body),
     };
-    if retryable(status).is_some() {
-        return Err(OpenError::Retryable(explain(status, &body)));
+    if let Some(failure) = Failure::of_response(status, &body) {
+        return Err(OpenError::Retryable(failure));
     }
     Err(match ApiResponse::new(endpoint.to_string(), status, &body) {
         Ok(response) => OpenError::Final(ClientError::InvalidResponse {
             url: response.url().to_owned(),
             problem: format!("HTTP {} instead of an event stream", StatusCode::as_u16(&status)),
         }),
-        Err(error) if status == StatusCode::GONE => OpenError::TooOld(error.into()),
-        Err(error) => OpenError::Final(error.into()),
+        Err(error) if status == StatusCode::GONE => OpenError::TooOld(error),
+        Err(error) => OpenError::Final(error),
     })
 }
 

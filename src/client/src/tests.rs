@@ -1,8 +1,12 @@
 //! Failover, retries and errors of the client, tested with real HTTP servers.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use reqwest::header::HeaderMap;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 use zephyrfs_fixtures::http::{FakeServer, Reaction};
 
 use crate::{ApiResponse, Client, ClientError, IdempotencyKey, Request, RetrySafety};
@@ -298,7 +302,7 @@ async fn reads_share_connections_and_writes_do_not() {
         (read(), true),
         (Request::delete(["files", "f"], RetrySafety::Unsafe), false),
     ] {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = client(&[format!("http://{}", listener.local_addr().unwrap())]);
         let mut connections = 0;
         let serve = async {
@@ -325,5 +329,57 @@ async fn reads_share_connections_and_writes_do_not() {
             () = send => {}
         }
         assert_eq!(connections < REQUESTS, is_shared, "{connections}");
+    }
+}
+
+/// Stands for a load balancer: its first connection leads to a replica that always answers `first`, and later ones to a healthy one.
+async fn balancer(listener: TcpListener, first: &'static str, connections: &AtomicUsize) {
+    let mut replicas = JoinSet::new();
+    loop {
+        let mut stream = BufReader::new(listener.accept().await.unwrap().0);
+        let (status, body) = match connections.fetch_add(1, Ordering::Relaxed) {
+            0 => ("503 Service Unavailable", first),
+            _ => ("200 OK", DONE),
+        };
+        replicas.spawn(async move {
+            let response = format!(
+                "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            );
+            let mut line = String::new();
+            while stream.read_line(&mut line).await.is_ok_and(|length| length > 0) {
+                if std::mem::take(&mut line) == "\r\n" {
+                    stream.write_all(response.as_bytes()).await.unwrap();
+                }
+            }
+        });
+    }
+}
+
+#[tokio::test]
+async fn connection_to_a_replica_without_leader_is_dropped_and_that_to_a_busy_one_is_kept() {
+    for (first, is_dropped) in [(NO_LEADER, true), (r#"{"error":"overloaded"}"#, false)] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = client(&[format!("http://{}", listener.local_addr().unwrap())]);
+        // A gateway keeps its connections longest.
+        let client = client.for_caller(HeaderMap::new());
+        let connections = AtomicUsize::new(0);
+        let timeout = Duration::from_secs(if is_dropped { 20 } else { 2 });
+        let send = async {
+            let result = client.send(&read(), timeout).await;
+            assert_eq!(result.is_ok(), is_dropped, "{result:?}");
+            if is_dropped {
+                // The next request must not find the old connection either, so it needs no retry.
+                client
+                    .send(&read().retry_for(Duration::ZERO), timeout)
+                    .await
+                    .unwrap();
+            }
+        };
+        tokio::select! {
+            () = balancer(listener, first, &connections) => {}
+            () = send => {}
+        }
+        assert_eq!(connections.into_inner() > 1, is_dropped);
     }
 }

@@ -24,6 +24,7 @@ pub trait Transport: Debug + Send + Sync {
 
 /// Reason why a request has no response.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum TransportError {
     /// The request cannot have arrived.
     #[error("{0}")]
@@ -34,6 +35,38 @@ pub enum TransportError {
     /// The time is over. The request may have arrived.
     #[error("operation timed out")]
     TimedOut,
+    /// The host is down, or the line is slow. The request cannot have arrived.
+    #[error("connection timed out")]
+    ConnectTimedOut,
+}
+
+/// A failure of a connection that callers tell from others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// The server has refused the dates of the client's certificate.
+    CertificateExpired,
+    CertificateRevoked,
+    /// Either side has refused the other's certificate for another reason.
+    Certificate,
+    NotHttp1,
+}
+
+impl TransportError {
+    /// Recognizes the texts of rustls and hyper. A [`Transport`] passes on only those, and hyper has no type for a wrong version.
+    pub(crate) fn fault(&self) -> Option<Fault> {
+        const SIGNS: [(&str, Fault); 5] = [
+            ("alert: CertificateExpired", Fault::CertificateExpired),
+            ("alert: CertificateRevoked", Fault::CertificateRevoked),
+            ("fatal alert", Fault::Certificate),
+            ("certificate", Fault::Certificate),
+            ("invalid HTTP version", Fault::NotHttp1),
+        ];
+        let (Self::NotSent(reason) | Self::NoResponse(reason)) = self else {
+            return None;
+        };
+        let found = SIGNS.iter().find(|(sign, _)| reason.contains(sign));
+        found.map(|(_, fault)| *fault)
+    }
 }
 
 /// Builds HTTP requests and sends them.
@@ -60,9 +93,6 @@ impl Http {
     }
 }
 
-/// Reason of [`TransportError::NotSent`] if the host is down, or the line is slow.
-pub(crate) const CONNECT_TIMED_OUT: &str = "connection timed out";
-
 /// The outer errors only say that a request failed.
 pub(crate) fn root_cause(mut error: &dyn Error) -> String {
     while let Some(source) = error.source() {
@@ -75,7 +105,7 @@ impl From<reqwest::Error> for TransportError {
     fn from(error: reqwest::Error) -> Self {
         let cause = root_cause(&error);
         match (error.is_connect() || error.is_builder(), error.is_timeout()) {
-            (true, true) => Self::NotSent(CONNECT_TIMED_OUT.to_owned()),
+            (true, true) => Self::ConnectTimedOut,
             (true, false) => Self::NotSent(cause),
             (false, true) => Self::TimedOut,
             (false, false) => Self::NoResponse(cause),

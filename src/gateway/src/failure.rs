@@ -5,8 +5,8 @@ use std::fmt::Display;
 use axum::http::StatusCode;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::{Extension, Json};
-use zephyrfs_client::proxy::{Clash, DetailedError, SpoolError};
-use zephyrfs_client::{ApiError, Cause, ClientError, TransferError};
+use zephyrfs_client::proxy::Clash;
+use zephyrfs_client::{Cause, ClientError, SpoolError};
 use zephyrfs_server::http::ForeignHost;
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -135,8 +135,8 @@ impl Failure {
         Code::InternalError.with(error)
     }
 
-    /// Converts the error of a request that the SDK has made in the course of a transfer.
-    fn of_transfer_request(error: ApiError) -> Self {
+    /// Converts the error of a transfer, in whose course the SDK makes requests of its own.
+    pub(crate) fn of_transfer(error: ClientError) -> Self {
         match error.status() {
             // These are not about the client's file: an upload has ended or lacks copies. Clients must try again.
             Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT) => Code::ServiceUnavailable.with(error),
@@ -223,66 +223,49 @@ impl From<ForeignHost> for Failure {
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
-        ApiError::from(error).into()
-    }
-}
-
-impl From<ApiError> for Failure {
-    fn from(error: ApiError) -> Self {
-        let cause = error.cause();
-        if cause == Some(Cause::UnknownRoute) {
-            return Code::ServiceUnavailable.with("the coordinator is older than the gateway; upgrade it");
-        }
-        let error = ClientError::from(error);
-        let ClientError::Rejected { status, reason, .. } = error else {
-            return Code::ServiceUnavailable.with(error);
-        };
-        let code = match status.as_u16() {
-            401 => Code::Unauthenticated,
-            403 => Code::AccessDenied,
-            404 => Code::NoSuchKey,
-            409 => Code::OperationAborted,
-            412 => Code::PreconditionFailed,
-            429 => Code::SlowDown,
-            // The coordinator has one status for full and for absent nodes. Clients must retry after an outage.
-            507 if cause == Some(Cause::NoActiveNodes) => Code::ServiceUnavailable,
-            507 => Code::InsufficientStorage,
-            400..500 => Code::InvalidArgument,
-            _ => Code::InternalError,
-        };
-        code.with(reason)
-    }
-}
-
-impl From<DetailedError> for Failure {
-    fn from(error: DetailedError) -> Self {
         match error {
-            DetailedError::RequestRefused(error) => Self::of_transfer_request(error),
-            DetailedError::FileRefused(refusal) => ApiError::of_refusal(refusal).into(),
-            DetailedError::Spool(SpoolError::Full) => {
+            ClientError::Rejected {
+                status,
+                reason,
+                cause,
+                ..
+            }
+            | ClientError::FileRefused {
+                status,
+                reason,
+                cause,
+            } => code_of_rejection(status, cause).with(reason),
+            ClientError::Spool(SpoolError::Full) => {
                 Code::SlowDown.with("slow transfers fill the gateway's --spool-size; retry later")
             }
-            DetailedError::Spool(SpoolError::Io(error)) => {
+            ClientError::Spool(SpoolError::Io(error)) => {
                 Code::SlowDown.with(format!("the gateway cannot use its TMPDIR: {error}"))
             }
-            DetailedError::Other(error) => error.into(),
-        }
-    }
-}
-
-impl From<TransferError> for Failure {
-    fn from(error: TransferError) -> Self {
-        match error {
-            TransferError::Client(error) => Self::of_transfer_request(error.into()),
-            error @ TransferError::IdMismatch(_) => Code::BadDigest.with(error),
-            error @ TransferError::TooFewCopies { .. } => Code::ServiceUnavailable.with(format!(
+            error @ ClientError::IdMismatch(_) => Code::BadDigest.with(error),
+            error @ ClientError::TooFewCopies { .. } => Code::ServiceUnavailable.with(format!(
                 "{error} (a network with one node needs a policy with --copies 1)"
             )),
-            TransferError::Unsupported(reason) => {
+            ClientError::Unsupported(reason) => {
                 Code::InvalidObjectState.with(format!("the gateway cannot read this: {reason}"))
             }
             error => Code::ServiceUnavailable.with(error),
         }
+    }
+}
+
+fn code_of_rejection(status: StatusCode, cause: Option<Cause>) -> Code {
+    match status.as_u16() {
+        401 => Code::Unauthenticated,
+        403 => Code::AccessDenied,
+        404 => Code::NoSuchKey,
+        409 => Code::OperationAborted,
+        412 => Code::PreconditionFailed,
+        429 => Code::SlowDown,
+        // The coordinator has one status for full and for absent nodes. Clients must retry after an outage.
+        507 if cause == Some(Cause::NoActiveNodes) => Code::ServiceUnavailable,
+        507 => Code::InsufficientStorage,
+        400..500 => Code::InvalidArgument,
+        _ => Code::InternalError,
     }
 }
 
@@ -307,10 +290,10 @@ impl IntoResponse for Failure {
 
 #[cfg(test)]
 mod tests {
-    use zephyrfs_client::{ApiError, ClientError, StatusCode};
+    use zephyrfs_client::{ClientError, StatusCode};
     use zephyrfs_proto::coordinator::Refusal;
 
-    use super::{Code, DetailedError, Failure, SpoolError};
+    use super::{Code, Failure, SpoolError};
 
     const RESOURCE_EXHAUSTED: i32 = 8;
 
@@ -321,11 +304,6 @@ mod tests {
             (401, "no token", Code::Unauthenticated),
             (403, "outside of the prefix", Code::AccessDenied),
             (404, "file a not found", Code::NoSuchKey),
-            (
-                404,
-                "not found: there is no resource at /api/v1/folder",
-                Code::ServiceUnavailable,
-            ),
             (409, "too few copies", Code::OperationAborted),
             (412, "file changed", Code::PreconditionFailed),
             (429, "too many requests", Code::SlowDown),
@@ -336,6 +314,7 @@ mod tests {
                 status: StatusCode::from_u16(status).unwrap(),
                 reason: reason.to_owned(),
                 url: "http://coordinator".to_owned(),
+                cause: None,
             };
             assert_eq!(Failure::from(error).code, code, "{status} {reason}");
         }
@@ -343,39 +322,47 @@ mod tests {
 
     #[test]
     fn upload_that_has_ended_or_lacks_space_is_worth_a_retry() {
-        let refused = |status| {
-            let error = ClientError::Rejected {
-                status,
-                reason: "the reason".to_owned(),
-                url: "http://coordinator".to_owned(),
-            };
-            DetailedError::RequestRefused(error.into())
+        let refused = |status| ClientError::Rejected {
+            status,
+            reason: "the reason".to_owned(),
+            url: "http://coordinator".to_owned(),
+            cause: None,
         };
         for (error, code) in [
             (refused(StatusCode::NOT_FOUND), Code::ServiceUnavailable),
             (refused(StatusCode::CONFLICT), Code::ServiceUnavailable),
             (refused(StatusCode::PRECONDITION_FAILED), Code::PreconditionFailed),
             (refused(StatusCode::FORBIDDEN), Code::AccessDenied),
-            (DetailedError::Spool(SpoolError::Full), Code::SlowDown),
+            (ClientError::Spool(SpoolError::Full), Code::SlowDown),
+            (
+                ClientError::CoordinatorTooOld {
+                    problem: String::new(),
+                },
+                Code::ServiceUnavailable,
+            ),
         ] {
             let description = format!("{error:?}");
-            assert_eq!(Failure::from(error).code, code, "{description}");
+            assert_eq!(Failure::of_transfer(error).code, code, "{description}");
         }
     }
 
     #[test]
     fn absent_nodes_are_an_outage_and_full_nodes_are_not() {
-        for (nodes, code) in [
-            ("all 3 nodes are inactive", Code::ServiceUnavailable),
-            ("all 3 nodes are active but too full", Code::InsufficientStorage),
+        for (cause, code) in [
+            ("no active nodes", Code::ServiceUnavailable),
+            ("nodes full", Code::InsufficientStorage),
         ] {
             let refusal = Refusal {
                 code: RESOURCE_EXHAUSTED,
                 error: "no node has room".to_owned(),
-                details: format!("no active node has room for chunk c of 1 B: {nodes}"),
+                cause: cause.to_owned(),
                 ..Refusal::default()
             };
-            assert_eq!(Failure::from(ApiError::of_refusal(refusal)).code, code, "{nodes}");
+            assert_eq!(
+                Failure::from(ClientError::of_refusal(refusal)).code,
+                code,
+                "{cause}"
+            );
         }
     }
 }

@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use futures::future::{LocalBoxFuture, join_all};
 use tokio_util::sync::CancellationToken;
 use tower_http::cors::{AllowHeaders, Any, CorsLayer};
-use zephyrfs_client::{CipherError, ClientError, TransferError};
+use zephyrfs_client::{CipherError, ClientError};
 use zephyrfs_server::http::{ServerOptions, serve};
 use zephyrfs_server::logging::Log;
 use zephyrfs_server::program::{self, Threads};
@@ -49,8 +49,6 @@ pub(crate) enum StartError {
     NoToken,
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error(transparent)]
-    Key(#[from] TransferError),
     #[error(transparent)]
     Cipher(#[from] CipherError),
     #[error(transparent)]

@@ -1,6 +1,5 @@
 //! Small files, whose requests to the coordinator are combined and share a connection.
 
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -121,23 +120,23 @@ async fn commit_takes_effect_once_if_its_reused_connection_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replica_without_the_combined_routes_skips_no_check() {
+async fn coordinator_without_the_combined_routes_is_refused_as_too_old() {
     let network = StorageNetwork::start(2).await;
     let link = FaultyLink::start(&network, Fault::UnknownRoutes).await;
-    let content = network.create("note", 1_000);
-    assert_eq!(link.put(&network, "a/b").await.code, Some(0));
-    let path = network.path("note").display().to_string();
-    for clash in ["a", "a/b/c"] {
-        let old = link.put(&network, clash).await;
-        let new = network.run(&["file", "put", &path, "--to", clash]).await;
-        assert!(old.stderr.contains("cannot have its name"), "{old:?}");
-        assert_eq!((old.code, old.stderr), (new.code, new.stderr));
-    }
+    network.create("note", 1_000);
     let copy = network.path("copy").display().to_string();
+    let stored = link.put(&network, "a/b").await;
     let read = link.run(&network, &["file", "get", "a/b", "--to", &copy]).await;
-    assert_eq!(read.code, Some(0), "{read:?}");
-    assert_eq!(fs::read(copy).unwrap(), content);
-    assert_eq!(link.faults.load(Ordering::Relaxed), 4);
+    for output in [stored, read] {
+        assert_eq!(output.code, Some(2), "{output:?}");
+        assert_eq!(
+            output.stderr.matches("the coordinator is too old").count(),
+            1,
+            "{output:?}"
+        );
+    }
+    assert_eq!(link.faults.load(Ordering::Relaxed), 2);
+    assert_eq!(network.rest().get("/api/v1/files").await.body["items"], json!([]));
     network.end().await;
 }
 

@@ -47,7 +47,10 @@ pub(super) fn respond_or_reject<T, M: Convert<T> + RejectionMessage + Message>(
 /// The error becomes the source of the status. This distinguishes it in `middleware::malformed` from a status that the
 /// transport created before any handler ran.
 pub(super) fn status(error: ServiceError) -> Status {
-    let mut status = Status::new(error_status(&error).grpc, error.to_string());
+    let mut status = match &error {
+        ServiceError::Overloaded { .. } => overloaded(error.to_string()),
+        _ => Status::new(error_status(&error).grpc, error.to_string()),
+    };
     if let Some(index) = error.applied_index() {
         put_index(status.metadata_mut(), index);
     }
@@ -56,6 +59,15 @@ pub(super) fn status(error: ServiceError) -> Status {
         status.metadata_mut().insert(OLDEST_INDEX, oldest);
     }
     status.set_source(Arc::new(error));
+    status
+}
+
+/// Creates the refusal of a replica that has too much work. Callers keep their connection after it, unlike after another UNAVAILABLE.
+pub(super) fn overloaded(message: impl Into<String>) -> Status {
+    let mut status = Status::unavailable(message);
+    status
+        .metadata_mut()
+        .insert("cause", MetadataValue::from_static("overloaded"));
     status
 }
 

@@ -35,7 +35,9 @@ pub(super) async fn run(session: &mut Session<'_>, interval: Duration) -> Result
         let polled = session.api().cluster_status().json_quietly().await;
         match polled.map_err(CliError::from) {
             Ok(status) => last = Some(show(session, &status.into_response())?),
-            Err(CliError::Unavailable { attempts }) => show_unavailable(session, &attempts, last.as_ref())?,
+            Err(CliError::Unavailable { attempts, .. }) => {
+                show_unavailable(session, &attempts, last.as_ref())?
+            }
             Err(error) => return Err(error),
         }
         sleep_until(next).await;

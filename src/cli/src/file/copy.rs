@@ -45,9 +45,10 @@ pub(super) async fn run(args: CopyArgs, moves: bool, session: &mut Session<'_>) 
         session.resolve_target(&mut target).await?;
     }
     let (wording, report) = if moves {
-        (report::MOVE, files.rename(&args.source, &target, &options).await?)
+        (report::MOVE, files.rename(&args.source, &target, &options).await)
     } else {
-        (report::COPY, files.copy(&args.source, &target, &options).await?)
+        (report::COPY, files.copy(&args.source, &target, &options).await)
     };
+    let report = report.map_err(CliError::of_transfer)?;
     report::print(session, wording, &args.target, args.dry_run, report)
 }

@@ -8,7 +8,7 @@ mod list;
 mod producer;
 pub(crate) mod report;
 pub(crate) mod rotate;
-mod transfer;
+pub(crate) mod transfer;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -158,7 +158,11 @@ impl FileAction {
             Self::Restore(args) => restore(args, session).await,
             Self::Purge { id, dry_run } => purge(id, dry_run, session).await,
             Self::Abort { id, upload: None } => {
-                let aborted = session.catalogue()?.abort_uploads(&id).await?;
+                let aborted = session
+                    .catalogue()?
+                    .abort_uploads(&id)
+                    .await
+                    .map_err(CliError::of_transfer)?;
                 session
                     .output
                     .result(&serde_json::json!({"aborted": aborted}), |_| {

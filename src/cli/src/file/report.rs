@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use zephyrfs_client::{Change, ClientError, Outcome, Report, TransferError};
+use zephyrfs_client::{Change, ClientError, Outcome, Report};
 
 use super::transfer::size;
 use crate::display;
@@ -93,7 +93,7 @@ struct Summary<'r> {
     failures: Vec<Value>,
 }
 
-fn describe(failures: &[(String, TransferError)]) -> Vec<Value> {
+fn describe(failures: &[(String, ClientError)]) -> Vec<Value> {
     failures
         .iter()
         .map(|(name, error)| json!({"name": name, "error": error.to_string()}))
@@ -103,7 +103,7 @@ fn describe(failures: &[(String, TransferError)]) -> Vec<Value> {
 /// Names all failures in JSON output.
 pub(super) fn print_failures(
     session: &mut Session<'_>,
-    failures: &[(String, TransferError)],
+    failures: &[(String, ClientError)],
 ) -> Result<(), CliError> {
     match session.output.result(
         &json!({"failed": failures.len(), "failures": describe(failures)}),
@@ -216,20 +216,19 @@ pub(super) fn sum_up(name: &str, files: usize, bytes: u64) -> String {
 /// Prints the failures among `total` files, and returns their summary. The error of a single file is only returned.
 pub(crate) fn fail(
     session: &mut Session<'_>,
-    mut failures: Vec<(String, TransferError)>,
+    mut failures: Vec<(String, ClientError)>,
     total: usize,
     missed: &str,
 ) -> Result<(), CliError> {
     // The first failure decides the exit code, and other codes would deny that these files may have changed.
-    let is_unknown =
-        |error: &TransferError| matches!(error, TransferError::Client(ClientError::UnknownOutcome { .. }));
+    let is_unknown = |error: &ClientError| matches!(error, ClientError::UnknownOutcome { .. });
     failures.sort_by_key(|(_, error)| !is_unknown(error));
     let unknown = failures.partition_point(|(_, error)| is_unknown(error));
     let failed = failures.len();
     let total = total.max(failed);
     let mut first_code = None;
     for (name, error) in failures.into_iter().take(MAX_SHOWN) {
-        let error = CliError::from(error);
+        let error = CliError::of_transfer(error);
         if total == 1 {
             return Err(error);
         }

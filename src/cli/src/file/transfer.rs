@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use serde::Serialize;
 use zephyrfs_client::{
     ClientError, Exclusions, Files, Forwarding, GetOptions, LocalFiles, MAX_CHUNK, Moment, Outcome, Report,
-    RetrySafety, StoreOptions, TransferError, escape,
+    StoreOptions, escape,
 };
 
 use super::input::Input;
@@ -312,8 +312,8 @@ async fn put_paths(
     Ok((id, report))
 }
 
-fn unnamed_input() -> TransferError {
-    TransferError::Invalid(
+fn unnamed_input() -> ClientError {
+    ClientError::Invalid(
         "standard input and the output of --run have no name; specify the full id".to_owned(),
     )
 }
@@ -451,12 +451,12 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
         }
     };
     let read = match with_bar(session, &args.keys, read).await? {
-        Err(TransferError::Incomplete { total, failures }) => {
+        Err(ClientError::Incomplete { total, failures }) => {
             report::print_failures(session, &failures)?;
             return report::fail(session, failures, total, "written");
         }
         // The reader has seen enough, as `head` does.
-        Err(TransferError::Io { source, .. })
+        Err(ClientError::Io { source, .. })
             if source.kind() == io::ErrorKind::BrokenPipe && to != args.to =>
         {
             return Err(source.into());
@@ -493,7 +493,7 @@ async fn with_bar<T>(
     Ok(result)
 }
 
-pub(super) fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     ByteSize::b(bytes).display().iec().to_string()
 }
 
@@ -515,61 +515,15 @@ pub(super) fn show_on(bar: ProgressBar) -> impl Fn(u64, u64) {
     }
 }
 
-impl From<TransferError> for CliError {
-    fn from(error: TransferError) -> Self {
-        use TransferError as E;
-
-        let advice = match &error {
-            E::TooFewCopies { failures, .. } if failures.is_empty() => ", or use a lower --durability",
-            E::ChunkUnavailable {
-                chunk_id, failures, ..
-            } if failures.is_empty() => &format!("; see `coordinator why chunk {chunk_id}`"),
-            E::IdMismatch(_) => {
-                ". Store it again, or add --opaque-id if the id is not a BLAKE3 or SHA-256 hash"
-            }
-            E::TooManyChunks { min_chunk_size, .. } => {
-                &format!("; use a --chunk-size of at least {}", size(*min_chunk_size))
-            }
-            E::Exists(_) => "; add --overwrite to replace it",
-            E::UnnamedFolder(_) => "; choose one with --id",
-            E::UnnamedFile(_) => "; add one to --to",
-            _ => "",
-        };
-        let text = display::escaped(&format!("{error}{advice}"));
-        match error {
-            // These commands choose a key for each request, and do not accept --idempotency-key.
-            E::Client(ClientError::UnknownOutcome {
-                attempts,
-                retry_safety: RetrySafety::Keyed(_),
-            }) => Self::UnknownOutcome {
-                attempts: display::escaped(&attempts),
-                advice: "check the result with `coordinator file list` before you repeat the command"
-                    .to_owned(),
-            },
-            E::Client(error) if error.is_unknown_route() => {
-                Self::Rejected(format!("{text}; upgrade the coordinator to use this command"))
-            }
-            E::Client(error) => error.into(),
-            E::NotFound(_) => Self::NotFound(text),
-            E::Rejected(_)
-            | E::Unsupported(_)
-            | E::TooFewCopies { .. }
-            | E::ChunkUnavailable { .. }
-            | E::IdMismatch(_) => Self::Rejected(text),
-            _ => Self::Local(text),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{CliError, TransferError};
+    use super::{CliError, ClientError};
 
     #[test]
     fn too_many_chunks_name_the_option() {
         let path = "file".into();
         let min_chunk_size = 5;
-        let text = CliError::from(TransferError::TooManyChunks { path, min_chunk_size }).to_string();
+        let text = CliError::from(ClientError::TooManyChunks { path, min_chunk_size }).to_string();
         assert!(text.contains("--chunk-size of at least 5 B"), "{text}");
     }
 }

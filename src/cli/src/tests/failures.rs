@@ -1,6 +1,6 @@
 //! Exit codes and messages of failed commands.
 
-use zephyrfs_client::{ClientError, RetrySafety, TransferError};
+use zephyrfs_client::{ClientError, RetrySafety};
 use zephyrfs_fixtures::http::{FakeServer, Reaction};
 
 use super::{run, run_against, session_with};
@@ -173,11 +173,8 @@ async fn file_with_unknown_outcome_decides_the_exit_code_and_is_not_called_missi
         retry_safety: RetrySafety::Idempotent,
     };
     let failures = vec![
-        (
-            "one.txt".to_owned(),
-            TransferError::Rejected("too large".to_owned()),
-        ),
-        ("two.txt".to_owned(), unknown.into()),
+        ("one.txt".to_owned(), ClientError::Refused("too large".to_owned())),
+        ("two.txt".to_owned(), unknown),
     ];
     let error = fail(&mut session, failures, 3, "stored").unwrap_err();
     drop(session);
@@ -198,12 +195,9 @@ fn each_failure_is_printed_once_with_its_name() {
     let mut messages = Vec::new();
     let mut session = session_with(&server, &mut results, &mut messages);
     let failures = vec![
-        (
-            "a".to_owned(),
-            TransferError::NotFound("not a version".to_owned()),
-        ),
-        ("b".to_owned(), TransferError::Exists("b".into())),
-        ("c".to_owned(), TransferError::Rejected("over quota".to_owned())),
+        ("a".to_owned(), ClientError::NotFound("not a version".to_owned())),
+        ("b".to_owned(), ClientError::Exists("b".into())),
+        ("c".to_owned(), ClientError::Refused("over quota".to_owned())),
     ];
     let error = fail(&mut session, failures, 4, "written").unwrap_err();
     drop(session);

@@ -72,7 +72,7 @@ impl WatchCommand {
                 backoff = Backoff::default();
             }
             let problem = match end {
-                StreamEnd::Failed(CliError::Unavailable { attempts }) => {
+                StreamEnd::Failed(CliError::Unavailable { attempts, .. }) => {
                     format!("no replica is available: {attempts}")
                 }
                 StreamEnd::Failed(error) => return Err(error),

@@ -1,11 +1,10 @@
-//! Calls to the coordinators. Any of them serves any request, so a failed one is repeated at the next.
+//! gRPC calls to the coordinators, under the [failover policy](crate::failover).
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tonic::body::Body;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Endpoint, Uri};
@@ -18,6 +17,7 @@ use zephyrfs_tls::{ACK_TIMEOUT, Connector, Credentials, TlsError, Token};
 
 use super::call_meter::{CallMeter, CallTraffic};
 use super::port_check::PortCheck;
+use crate::failover::{Connection, Failover, Lease, Rotation, Setback};
 use crate::{Cause, Transport};
 
 /// Timeout of an attempt. A write waits this long for a new leader.
@@ -29,7 +29,6 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for one round trip on a line with a full queue.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const MIN_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Delay before another attempt to register, and minimum time between two log lines about it.
 const REGISTRATION_DELAY: Duration = Duration::from_secs(1);
@@ -42,13 +41,85 @@ pub type GrpcClient =
 /// Connections to all coordinators.
 #[derive(Debug)]
 pub struct Coordinators {
-    clients: Vec<GrpcClient>,
-    /// Address of each client.
-    uris: Vec<Uri>,
+    replicas: Vec<Replica>,
+    rotation: Rotation,
     token: Option<Token>,
-    /// Position of the one that answered last.
-    preferred: AtomicUsize,
     meter: CallMeter,
+}
+
+/// One address of a coordinator.
+#[derive(Debug)]
+struct Replica {
+    uri: Uri,
+    route: Route,
+    connection: Connection<GrpcClient>,
+}
+
+#[derive(Debug)]
+enum Route {
+    Network {
+        connector: Connector,
+        port: Arc<PortCheck>,
+    },
+    Transport(Arc<dyn Transport>),
+}
+
+impl Replica {
+    fn new(uri: &Uri, route: Route) -> Self {
+        Self {
+            uri: uri.clone(),
+            route,
+            connection: Connection::default(),
+        }
+    }
+
+    /// Returns a client that opens a connection of its own when it is first used.
+    fn connect(&self, meter: &CallMeter) -> GrpcClient {
+        let requests = meter.clone();
+        let responses = meter.clone();
+        let service = match &self.route {
+            Route::Network { connector, port } => {
+                let channel = Endpoint::from(self.uri.clone())
+                    .http2_keep_alive_interval(ATTEMPT_TIMEOUT)
+                    .keep_alive_while_idle(true)
+                    .connect_with_connector_lazy(connector.clone());
+                let port = Arc::clone(port);
+                BoxCloneSyncService::new(service_fn(move |request: http::Request<Body>| {
+                    let response = channel.clone().oneshot(requests.request(request));
+                    let port = Arc::clone(&port);
+                    async move { port.explain(response.await).await }
+                }))
+            }
+            Route::Transport(transport) => {
+                let transport = Arc::clone(transport);
+                let service = service_fn(move |request| transport.send(requests.request(request)));
+                BoxCloneSyncService::new(service.map_err(|error| Status::unavailable(error.to_string())))
+            }
+        };
+        let service = service.map_response(move |response| responses.response(response));
+        GrpcClient::with_origin(BoxCloneSyncService::new(service), self.uri.clone())
+    }
+}
+
+/// The replica of one attempt.
+pub(super) struct ChosenReplica<'c> {
+    rotation: &'c Rotation,
+    position: usize,
+    connection: Lease<GrpcClient>,
+}
+
+impl ChosenReplica<'_> {
+    pub(super) fn client(&self) -> GrpcClient {
+        GrpcClient::clone(&self.connection)
+    }
+
+    /// Makes the next call go to another replica, and over a new connection if the error calls for that.
+    pub(super) fn leave(&self, error: &Status) {
+        self.rotation.leave(self.position);
+        if let Some(setback) = Setback::of_status(error) {
+            self.connection.report(setback);
+        }
+    }
 }
 
 impl Coordinators {
@@ -63,11 +134,7 @@ impl Coordinators {
         uris.iter()
             .filter_map(Uri::host)
             .for_each(zephyrfs_tls::dns::keep_current);
-        let meter = CallMeter::default();
-        let clients = uris.iter().map(|uri| {
-            let endpoint = Endpoint::from(uri.clone())
-                .http2_keep_alive_interval(ATTEMPT_TIMEOUT)
-                .keep_alive_while_idle(true);
+        let replicas = uris.iter().map(|uri| {
             let connector = match &connector {
                 Some(connector) if is_encrypted(uri) => connector.clone(),
                 _ => Connector::plain(),
@@ -78,46 +145,24 @@ impl Coordinators {
                 .with_timeout(CONNECT_TIMEOUT)
                 .with_handshake_timeout(MIN_HANDSHAKE_TIMEOUT)
                 .with_ack_timeout(Some(ACK_TIMEOUT));
-            let channel = endpoint.connect_with_connector_lazy(connector);
             let port = Arc::new(PortCheck::new(uri.clone()));
-            let meter = meter.clone();
-            let send = move |request: http::Request<Body>| {
-                let response = channel.clone().oneshot(meter.request(request));
-                let (port, meter) = (Arc::clone(&port), meter.clone());
-                async move {
-                    let response = port.explain(response.await).await;
-                    response.map(|response| meter.response(response))
-                }
-            };
-            GrpcClient::new(BoxCloneSyncService::new(service_fn(send)))
+            Replica::new(uri, Route::Network { connector, port })
         });
-        Ok(Self {
-            clients: clients.collect(),
-            token: credentials.token.clone(),
-            uris: uris.to_vec(),
-            preferred: AtomicUsize::new(0),
-            meter,
-        })
+        Ok(Self::of(replicas.collect(), credentials.token.clone()))
     }
 
     /// Sends all requests through `transport` instead of the network.
     pub(super) fn over(uris: &[Uri], transport: &Arc<dyn Transport>) -> Self {
-        let transport = Arc::clone(transport);
-        let meter = CallMeter::default();
-        let (requests, responses) = (meter.clone(), meter.clone());
-        let service = service_fn(move |request| transport.send(requests.request(request)))
-            .map_response(move |response| responses.response(response));
-        let service =
-            BoxCloneSyncService::new(service.map_err(|error| Status::unavailable(error.to_string())));
+        let replica = |uri| Replica::new(uri, Route::Transport(Arc::clone(transport)));
+        Self::of(uris.iter().map(replica).collect(), None)
+    }
+
+    fn of(replicas: Vec<Replica>, token: Option<Token>) -> Self {
         Self {
-            clients: uris
-                .iter()
-                .map(|uri| GrpcClient::with_origin(service.clone(), uri.clone()))
-                .collect(),
-            token: None,
-            uris: uris.to_vec(),
-            preferred: AtomicUsize::new(0),
-            meter,
+            rotation: Rotation::new(replicas.len()),
+            replicas,
+            token,
+            meter: CallMeter::default(),
         }
     }
 
@@ -140,21 +185,25 @@ impl Coordinators {
         M: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let deadline = Instant::now() + TIMEOUT;
+        let mut failover = Failover::new(&self.rotation, TIMEOUT);
+        let mut last_error = Status::unavailable("no coordinator is configured");
         loop {
-            let (position, client) = self.client();
-            let error = match self
-                .attempt(client, message.clone(), ATTEMPT_TIMEOUT, &send)
-                .await
-            {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
-            };
-            if !is_temporary(&error) || is_too_large(&error) || Instant::now() + RETRY_DELAY >= deadline {
-                return Err(error);
+            while let Some(position) = failover.next_replica() {
+                let replica = self.choose(position);
+                match self
+                    .attempt(replica, message.clone(), ATTEMPT_TIMEOUT, &send)
+                    .await
+                {
+                    Err(error) if is_temporary(&error) && !failover.time_left().is_zero() => {
+                        last_error = error
+                    }
+                    result => return result,
+                }
             }
-            self.avoid(position);
-            sleep(RETRY_DELAY).await;
+            let Some(pause) = failover.next_round(Duration::ZERO) else {
+                return Err(last_error);
+            };
+            sleep(pause).await;
         }
     }
 
@@ -186,52 +235,53 @@ impl Coordinators {
     where
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        self.attempt(self.client().1, message, ATTEMPT_TIMEOUT + work, &send)
+        self.attempt(self.preferred(), message, ATTEMPT_TIMEOUT + work, &send)
             .await
     }
 
-    fn attempt<M, R, F, S>(
+    fn attempt<'c, M, R, F, S>(
         &self,
-        client: GrpcClient,
+        replica: ChosenReplica<'c>,
         message: M,
         limit: Duration,
         send: &S,
-    ) -> impl Future<Output = Result<R, Status>> + use<M, R, F, S>
+    ) -> impl Future<Output = Result<R, Status>> + use<'c, M, R, F, S>
     where
         S: Fn(GrpcClient, Request<M>) -> F,
         F: Future<Output = Result<Response<R>, Status>>,
     {
         let mut request = self.request(message);
         request.set_timeout(limit);
-        timeout(limit, send(client, request)).map(|sent| {
-            sent.unwrap_or_else(|_| Err(Status::cancelled("Timeout expired")))
-                .map(Response::into_inner)
+        timeout(limit, send(replica.client(), request)).map(move |sent| {
+            let sent = sent.unwrap_or_else(|_| Err(Status::cancelled("Timeout expired")));
+            if let Err(error) = &sent
+                && is_temporary(error)
+            {
+                replica.leave(error);
+            }
+            sent.map(Response::into_inner)
         })
     }
 
     /// Returns the addresses in the order in which they are tried now.
     pub fn uris(&self) -> Vec<Uri> {
-        let mut uris = self.uris.clone();
-        uris.rotate_left(self.preferred.load(Ordering::Relaxed) % self.uris.len());
-        uris
+        let order = self.rotation.order();
+        order
+            .map(|position| self.replicas[position].uri.clone())
+            .collect()
     }
 
-    /// Returns the preferred client, with its position.
-    pub(super) fn client(&self) -> (usize, GrpcClient) {
-        let position = self.preferred.load(Ordering::Relaxed) % self.clients.len();
-        (position, self.clients[position].clone())
+    pub(super) fn preferred(&self) -> ChosenReplica<'_> {
+        self.choose(self.rotation.preferred())
     }
 
-    /// Makes the next request go to another coordinator than this one.
-    pub(super) fn avoid(&self, position: usize) {
-        let next = position.wrapping_add(1);
-        // Another request may have switched already.
-        let _switched = self.preferred.compare_exchange(
+    fn choose(&self, position: usize) -> ChosenReplica<'_> {
+        let replica = &self.replicas[position];
+        ChosenReplica {
+            rotation: &self.rotation,
             position,
-            next % self.clients.len(),
-            Ordering::Relaxed,
-            Ordering::Relaxed,
-        );
+            connection: replica.connection.lease(|| replica.connect(&self.meter)),
+        }
     }
 
     /// Adds the credentials to a message.
@@ -268,14 +318,67 @@ pub(super) fn is_too_large(error: &Status) -> bool {
     Cause::of_grpc_status(error) == Some(Cause::MessageTooLarge)
 }
 
-/// Returns true if another attempt may succeed.
+/// Returns true if another attempt may succeed. A node also waits for a limit on its requests to pass.
 fn is_temporary(error: &Status) -> bool {
-    matches!(
-        error.code(),
-        Code::Unavailable
-            | Code::DeadlineExceeded
-            | Code::Cancelled
-            | Code::Unknown
-            | Code::ResourceExhausted
-    )
+    let is_limited = error.code() == Code::ResourceExhausted && !is_too_large(error);
+    is_limited || Setback::of_status(error).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use hyper::server::conn::http2;
+    use hyper_util::rt::{TokioExecutor, TokioIo};
+    use tokio::net::TcpListener;
+    use tokio::task::JoinSet;
+    use zephyrfs_proto::coordinator::NodeHeartbeatRequest;
+
+    use super::*;
+
+    /// Stands for a load balancer. The first two answers on its first connection are `first`, and all others are definite.
+    async fn balancer(listener: TcpListener, first: Status, connections: &AtomicUsize) {
+        let mut replicas = JoinSet::new();
+        loop {
+            let (stream, _) = listener.accept().await.unwrap();
+            let is_first = connections.fetch_add(1, Ordering::Relaxed) == 0;
+            let first = first.clone();
+            let answers = AtomicUsize::new(0);
+            let answer = hyper::service::service_fn(move |_| {
+                let status = if is_first && answers.fetch_add(1, Ordering::Relaxed) < 2 {
+                    first.clone()
+                } else {
+                    Status::not_found("a definite answer")
+                };
+                std::future::ready(Ok::<_, Infallible>(status.into_http::<Body>()))
+            });
+            let server = http2::Builder::new(TokioExecutor::new());
+            replicas.spawn(server.serve_connection(TokioIo::new(stream), answer));
+        }
+    }
+
+    #[tokio::test]
+    async fn node_with_one_address_reconnects_unless_its_replica_is_only_busy() {
+        let mut busy = Status::unavailable("too many requests");
+        busy.metadata_mut().insert("cause", "overloaded".parse().unwrap());
+        for (first, expected) in [
+            (Status::unavailable("no leader"), 2),
+            (Status::deadline_exceeded("too late"), 2),
+            (busy, 1),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let uri = format!("http://{}", listener.local_addr().unwrap());
+            let coordinators = Coordinators::new(&[uri.parse().unwrap()], &Credentials::default()).unwrap();
+            let connections = AtomicUsize::new(0);
+            let call = coordinators.call(NodeHeartbeatRequest::default(), async |mut client, request| {
+                client.node_heartbeat(request).await
+            });
+            tokio::select! {
+                () = balancer(listener, first.clone(), &connections) => {}
+                answer = call => assert_eq!(answer.unwrap_err().code(), Code::NotFound),
+            }
+            assert_eq!(connections.into_inner(), expected, "{first}");
+        }
+    }
 }

@@ -120,27 +120,19 @@ async fn send_inventory(
         Some(process) => Some(process.listing.write().await),
         None => None,
     };
-    let request = || {
-        let request = links.coordinators.request(());
-        match node.process() {
-            Some(process) => process.sign_inventory(request),
-            None => request,
-        }
+    let request = links.coordinators.request(());
+    let request = match node.process() {
+        Some(process) => process.sign_inventory(request),
+        None => request,
     };
-    let (position, mut client) = links.coordinators.client();
-    let sent = match compare(&mut client, request(), node, page_size).await {
-        // A coordinator that enforces permissions refuses an RPC that it does not know.
-        Err(error) if matches!(error.code(), Code::Unimplemented | Code::PermissionDenied) => {
-            list(&mut client, request(), node, page_size).await
-        }
-        compared => compared,
-    };
+    let replica = links.coordinators.preferred();
+    let sent = compare(&mut replica.client(), request, node, page_size).await;
     drop(no_deletions);
     match sent {
         Ok(response) if response.success => Ok(response),
         Ok(response) => Err(Status::aborted(response.message)),
         Err(error) => {
-            links.coordinators.avoid(position);
+            replica.leave(&error);
             Err(error)
         }
     }
@@ -172,24 +164,6 @@ async fn compare(
     Err(Status::aborted(
         "the coordinator ended the inventory without a result",
     ))
-}
-
-/// Lists all chunks, for a coordinator that cannot compare digests.
-async fn list(
-    client: &mut GrpcClient,
-    request: Request<()>,
-    node: &Arc<impl Storage>,
-    page_size: usize,
-) -> Result<wire::ReportInventoryResponse, Status> {
-    let (pages, _scanning) = pages(node, page_size, ready(Some(Vec::new())));
-    let pages = pages.map(|page| wire::InventoryPage {
-        node_id: page.node_id,
-        chunks: page.chunks,
-    });
-    Ok(client
-        .report_inventory(request.map(|()| pages))
-        .await?
-        .into_inner())
 }
 
 /// Starts a scan, which waits for the coordinator's digests after its first page. Dropping the handle stops it.

@@ -10,7 +10,7 @@ use zephyrfs_proto::task::Source;
 use zephyrfs_tls::{ChunkOperation, Credentials, TlsError};
 
 use super::Coordinators;
-use crate::{Cause, ClientError, NodeClient, NodeError, Transport};
+use crate::{ClientError, NodeClient, NodeError, Transport};
 
 /// Connections with one set of certificates.
 #[derive(Debug)]
@@ -88,23 +88,11 @@ impl Links {
         let issued = self.coordinators.call(message, |mut client, request| async move {
             client.issue_tickets(request).await
         });
-        match self.nodes.timing(Box::pin(issued)).await {
-            Ok(issued) => self
-                .nodes
-                .with_issued(&issued, 0)
-                .map_err(|error| NodeError::Unreachable {
-                    address: source.address.clone(),
-                    reason: error.to_string(),
-                }),
-            // An older coordinator has no tickets.
-            Err(error) if Cause::of_grpc_status(&error) == Some(Cause::UnknownRoute) => {
-                Ok(self.nodes.clone())
-            }
-            Err(error) => Err(NodeError::Unreachable {
-                address: source.address.clone(),
-                reason: format!("no ticket: {}", error.message()),
-            }),
-        }
+        let unreachable = |reason| NodeError::unreachable(&source.address, reason);
+        let issued = self.nodes.timing(Box::pin(issued)).await;
+        let issued = issued.map_err(|error| unreachable(format!("no ticket: {}", error.message())))?;
+        let client = self.nodes.with_issued(&issued, 0);
+        client.map_err(|error| unreachable(error.to_string()))
     }
 
     /// Returns the nodes with the shards of a chunk, each with the client for it, so that this node can assemble the chunk for a

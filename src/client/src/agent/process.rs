@@ -158,7 +158,6 @@ impl Process {
 }
 
 fn seen_in<M>(response: &Response<M>) -> SeenState {
-    // Older coordinators send no time.
     let number = |name| {
         response
             .metadata()

@@ -11,7 +11,7 @@ use super::{Api, ApiCall, Pages};
 use crate::{Request, RetrySafety};
 
 impl Api {
-    /// Returns the name and the rights of this client. Releases before 0.19 lack this route, and those for links.
+    /// Returns the name and the rights of this client.
     pub fn caller(&self) -> ApiCall<'static, CallerRecord> {
         self.get(&["caller"])
     }

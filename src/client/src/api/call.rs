@@ -7,10 +7,10 @@ use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::{Api, ApiError, Batch};
+use super::{Api, Batch};
 use crate::{ApiResponse, ClientError, IdempotencyKey, Request, RetrySafety, StatusCode};
 
-/// A request that has not been sent yet. Awaiting it sends it, and returns a `T` or an [`ApiError`].
+/// A request that has not been sent yet. Awaiting it sends it, and returns a `T` or a [`ClientError`].
 #[must_use = "a call is sent only when it is awaited"]
 pub struct ApiCall<'r, T> {
     api: Api,
@@ -75,8 +75,8 @@ impl<'r, T> ApiCall<'r, T> {
         self
     }
 
-    /// Sends the request. Returns `None` if the coordinator does not know the item or the route (status 404).
-    pub async fn optional(self) -> Result<Option<T>, ApiError> {
+    /// Sends the request. Returns `None` if the coordinator does not know the item (status 404).
+    pub async fn optional(self) -> Result<Option<T>, ClientError> {
         match self.send().await {
             Ok(value) => Ok(Some(value)),
             Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),
@@ -85,7 +85,7 @@ impl<'r, T> ApiCall<'r, T> {
     }
 
     /// Sends the request, and returns the response without decoding it. If that takes long, `notify` gets the reason once.
-    pub async fn json(self, notify: &mut dyn FnMut(&str)) -> Result<Json<T>, ApiError> {
+    pub async fn json(self, notify: &mut dyn FnMut(&str)) -> Result<Json<T>, ClientError> {
         let mut request = self.request?;
         request.is_list = false;
         let response = Box::pin(self.api.send(&request, notify)).await?;
@@ -93,13 +93,13 @@ impl<'r, T> ApiCall<'r, T> {
     }
 
     /// Like [`Self::json`], without a notice.
-    pub async fn json_quietly(self) -> Result<Json<T>, ApiError> {
+    pub async fn json_quietly(self) -> Result<Json<T>, ClientError> {
         let mut request = self.request?;
         request.is_list = false;
         Ok(Json::new(send_quietly(&self.api, &request).await?))
     }
 
-    pub(super) async fn batch(self) -> Result<Batch<T>, ApiError> {
+    pub(super) async fn batch(self) -> Result<Batch<T>, ClientError> {
         let request = self.request?;
         let response = send_quietly(&self.api, &request).await?;
         Ok(Batch {
@@ -109,18 +109,21 @@ impl<'r, T> ApiCall<'r, T> {
         })
     }
 
-    async fn send(self) -> Result<T, ApiError> {
+    async fn send(self) -> Result<T, ClientError> {
         Ok(self.batch().await?.response)
     }
 }
 
 /// Not generic, so that all calls share the code. The box keeps the futures of the callers small.
-fn send_quietly<'r>(api: &'r Api, request: &'r Request<'r>) -> BoxFuture<'r, Result<ApiResponse, ApiError>> {
+fn send_quietly<'r>(
+    api: &'r Api,
+    request: &'r Request<'r>,
+) -> BoxFuture<'r, Result<ApiResponse, ClientError>> {
     Box::pin(api.send(request, |_| {}))
 }
 
 impl<'r, T: 'r> IntoFuture for ApiCall<'r, T> {
-    type Output = Result<T, ApiError>;
+    type Output = Result<T, ClientError>;
     type IntoFuture = BoxFuture<'r, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {

@@ -9,9 +9,9 @@ use zephyrfs_proto::rest::{
     BackupResponse, ClusterStatus, ResizeRequest, Success, TransferLeaderRequest, WholeNumber,
 };
 
-use super::{Api, ApiCall, ApiError};
+use super::{Api, ApiCall, explain_unknown_route};
 use crate::stale::Staleness;
-use crate::{Request, RetrySafety, Stream};
+use crate::{ClientError, Request, RetrySafety, Stream};
 
 /// Time for retries of a request that may run for an hour. It is enough for an election or a restart. Other causes, such as a
 /// full disk or wrong credentials, need a person.
@@ -86,7 +86,7 @@ impl Api {
     }
 
     /// Opens a stream of changes, as [`Client::open`](crate::Client::open) does.
-    pub async fn watch(&self, query: &WatchQuery<'_>) -> Result<Stream, ApiError> {
+    pub async fn watch(&self, query: &WatchQuery<'_>) -> Result<Stream, ClientError> {
         let after = query.after.map(|after| after.to_string());
         let mut request = Request::get(["watch"]).optional_query("after", after);
         if !query.kinds.is_empty() {
@@ -95,6 +95,7 @@ impl Api {
         for id in query.ids {
             request = request.query("id", id);
         }
-        Ok(self.client.open(&request, self.timeout).await?)
+        let opened = self.client.open(&request, self.timeout).await;
+        opened.map_err(explain_unknown_route)
     }
 }

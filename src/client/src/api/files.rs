@@ -9,8 +9,8 @@ use zephyrfs_proto::coordinator::{
 };
 use zephyrfs_proto::rest::{ChunkDetails, CorsRules, FileAccess, GetFileInfoResponse, List, Success};
 
-use super::{Api, ApiCall, ApiError, Pages};
-use crate::{Moment, Request, RetrySafety};
+use super::{Api, ApiCall, Pages};
+use crate::{ClientError, Moment, Request, RetrySafety};
 
 /// A version of a file other than the current one.
 #[derive(Debug, Clone, Copy)]
@@ -58,7 +58,7 @@ pub enum FileList {
 
 impl Api {
     /// Returns a file with its chunks; `None` if it does not exist.
-    pub async fn file(&self, id: &str) -> Result<Option<FileRecord>, ApiError> {
+    pub async fn file(&self, id: &str) -> Result<Option<FileRecord>, ClientError> {
         let found = self.file_info(id).optional().await?;
         Ok(found.and_then(|found| found.file_info))
     }
@@ -68,7 +68,7 @@ impl Api {
         ApiCall::long(self, Request::get(["files", id]))
     }
 
-    /// Like [`Self::file_info`], with the nodes and tickets for the first chunk. Releases before 0.19 lack this route.
+    /// Like [`Self::file_info`], with the nodes and tickets for the first chunk.
     pub(crate) fn file_access<'r>(&self, id: &'r str) -> ApiCall<'r, FileAccess> {
         ApiCall::long(self, Request::get(["files", id, "access"]))
     }
@@ -88,7 +88,7 @@ impl Api {
     }
 
     /// Returns a file without its chunks; `None` if it does not exist. This uses the route of [`Self::folder`].
-    pub async fn file_summary(&self, id: &str) -> Result<Option<FileSummary>, ApiError> {
+    pub async fn file_summary(&self, id: &str) -> Result<Option<FileSummary>, ClientError> {
         self.first_in_folder(&FolderQuery {
             prefix: id,
             exact: true,
@@ -98,7 +98,7 @@ impl Api {
     }
 
     /// Returns the first entry that [`Self::folder`] lists, with a single request.
-    pub async fn first_in_folder(&self, query: &FolderQuery<'_>) -> Result<Option<FileSummary>, ApiError> {
+    pub async fn first_in_folder(&self, query: &FolderQuery<'_>) -> Result<Option<FileSummary>, ClientError> {
         let page = self.folder(query).with_page_size(1).next_page().await?;
         let entry = page.and_then(|mut page| page.items.pop());
         Ok(entry.and_then(|entry| entry.file))
@@ -124,7 +124,7 @@ impl Api {
         self.files(prefix).with_filter("all_kinds", "true")
     }
 
-    /// Lists a folder. Unlike [`Self::entries`], this can sum up subfolders and look into the past, but older releases lack it.
+    /// Lists a folder. Unlike [`Self::entries`], this can sum up subfolders and look into the past.
     pub fn folder(&self, query: &FolderQuery<'_>) -> Pages<ListFolderResponse> {
         let mut request = Request::get(["folder"])
             .query("prefix", query.prefix)
@@ -183,7 +183,7 @@ impl Api {
     }
 
     /// Deletes a file if it exists. This needs no idempotency key, because the caller does not learn whether it existed.
-    pub async fn discard_file(&self, id: &str) -> Result<(), ApiError> {
+    pub async fn discard_file(&self, id: &str) -> Result<(), ClientError> {
         let deletion = self.delete_file(id).with_retry_safety(RetrySafety::Idempotent);
         deletion.optional().await?;
         Ok(())

@@ -1,13 +1,11 @@
 //! The typed client of the REST API: one method for each route.
 //!
-//! A method returns a [`ApiCall`], or [`Pages`] for a list. Each method knows how its request may be retried. A failure is an
-//! [`ApiError`], whose [`Cause`] lets callers decide without reading its text.
+//! A method returns an [`ApiCall`], or [`Pages`] for a list. Each method knows how its request may be retried. A failure is a
+//! [`ClientError`], whose [`Cause`] lets callers decide without reading its text.
 
 mod access;
 mod call;
-mod cause;
 mod cluster;
-mod error;
 mod files;
 mod nodes;
 mod pages;
@@ -25,11 +23,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zephyrfs_runtime::Random;
 
-use crate::{ApiResponse, Client, ClientError, IdempotencyKey, Request, RetrySafety};
+use crate::{ApiResponse, Cause, Client, ClientError, IdempotencyKey, Request, RetrySafety};
 pub use call::{ApiCall, Json};
-pub use cause::Cause;
 pub use cluster::WatchQuery;
-pub use error::ApiError;
 pub use files::{FileList, FileVersion, FolderQuery};
 pub use pages::{MAX_PAGE_SIZE, Page, Pages};
 pub use repair::WhyKind;
@@ -38,7 +34,7 @@ pub use uploads::Batch;
 /// Typed client of the coordinator. Clones are cheap, and share their connections and their circuit breaker.
 ///
 /// ```no_run
-/// # async fn list(client: zephyrfs_client::Client) -> Result<(), zephyrfs_client::ApiError> {
+/// # async fn list(client: zephyrfs_client::Client) -> Result<(), zephyrfs_client::ClientError> {
 /// use futures::TryStreamExt as _;
 ///
 /// let api = zephyrfs_client::Api::new(client.into(), std::time::Duration::from_secs(10));
@@ -98,23 +94,18 @@ impl Api {
         &self,
         request: &Request<'_>,
         notify: impl FnMut(&str),
-    ) -> Result<ApiResponse, ApiError> {
+    ) -> Result<ApiResponse, ClientError> {
         if let Some(has_given_up) = &self.has_given_up
             && has_given_up.load(Ordering::Relaxed)
         {
             let attempts = "the coordinators were unavailable before".to_owned();
-            return Err(ClientError::Unavailable { attempts }.into());
+            return Err(ClientError::unavailable(attempts));
         }
-        let result = self.client.exchange(request, self.timeout, notify).await;
-        if let Err(error) = &result
-            && matches!(
-                error.client_error(),
-                ClientError::Unavailable { .. } | ClientError::UnknownOutcome { .. }
-            )
-        {
+        let result = self.client.send_with_notice(request, self.timeout, notify).await;
+        if let Err(ClientError::Unavailable { .. } | ClientError::UnknownOutcome { .. }) = &result {
             self.give_up();
         }
-        result
+        result.map_err(explain_unknown_route)
     }
 
     /// Makes a write safe to retry, with a new idempotency key.
@@ -137,6 +128,16 @@ impl Api {
         retry_safety: RetrySafety,
     ) -> ApiCall<'r, T> {
         ApiCall::new(self, Request::post(path, body, retry_safety).map_err(unencodable))
+    }
+}
+
+/// Every coordinator that this release supports has all typed routes, so a missing one is not a missing item.
+fn explain_unknown_route(error: ClientError) -> ClientError {
+    if error.cause() != Some(Cause::UnknownRoute) {
+        return error;
+    }
+    ClientError::CoordinatorTooOld {
+        problem: error.to_string(),
     }
 }
 

@@ -9,8 +9,8 @@ use serde_json::Value;
 use zephyrfs_proto::coordinator::ListFolderResponse;
 use zephyrfs_proto::rest::{CheckedFiles, List};
 
-use super::{Api, ApiCall, ApiError, Json};
-use crate::Request;
+use super::{Api, ApiCall, Json};
+use crate::{ClientError, Request};
 
 /// Maximum number of items that the coordinator sends in one page.
 pub const MAX_PAGE_SIZE: usize = 1_000;
@@ -96,7 +96,7 @@ impl<P: Page> Pages<P> {
     }
 
     /// Returns the next page, or `None` after the last one.
-    pub async fn next_page(&mut self) -> Result<Option<P>, ApiError> {
+    pub async fn next_page(&mut self) -> Result<Option<P>, ClientError> {
         let Some(request) = self.next_request() else {
             return Ok(None);
         };
@@ -106,7 +106,7 @@ impl<P: Page> Pages<P> {
     }
 
     /// Like [`Self::next_page`], without decoding the page. See [`ApiCall::json`].
-    pub async fn next_json(&mut self, notify: &mut dyn FnMut(&str)) -> Result<Option<Json<P>>, ApiError> {
+    pub async fn next_json(&mut self, notify: &mut dyn FnMut(&str)) -> Result<Option<Json<P>>, ClientError> {
         let Some(request) = self.next_request() else {
             return Ok(None);
         };
@@ -115,13 +115,8 @@ impl<P: Page> Pages<P> {
         Ok(Some(page))
     }
 
-    /// Returns the call for the page with this token, in the coordinator's default size. `T` may have fewer fields than `P`.
-    pub(crate) fn single_page<T: DeserializeOwned>(self, token: &str) -> ApiCall<'static, T> {
-        self.api.call(self.request.query("page_token", token))
-    }
-
     /// Returns the remaining pages. The stream ends after an error.
-    pub fn pages(self) -> BoxStream<'static, Result<P, ApiError>> {
+    pub fn pages(self) -> BoxStream<'static, Result<P, ClientError>> {
         let next = |mut pages: Self| async move {
             let page = pages.next_page().await?;
             Ok(page.map(|page| (page, pages)))
@@ -151,7 +146,7 @@ impl<P: Page> Pages<P> {
 
 impl<T: DeserializeOwned + Send + 'static> Pages<List<T>> {
     /// Returns the items of the remaining pages. The stream ends after an error.
-    pub fn items(self) -> BoxStream<'static, Result<T, ApiError>> {
+    pub fn items(self) -> BoxStream<'static, Result<T, ClientError>> {
         self.pages()
             .map_ok(|page| stream::iter(page.items).map(Ok))
             .try_flatten()
@@ -159,12 +154,12 @@ impl<T: DeserializeOwned + Send + 'static> Pages<List<T>> {
     }
 
     /// Returns the first item, and requests no more than that.
-    pub async fn first(self) -> Result<Option<T>, ApiError> {
+    pub async fn first(self) -> Result<Option<T>, ClientError> {
         self.with_page_size(1).items().try_next().await
     }
 
     /// Returns true if the list is not empty.
-    pub async fn has_items(self) -> Result<bool, ApiError> {
+    pub async fn has_items(self) -> Result<bool, ClientError> {
         Ok(self.first().await?.is_some())
     }
 }

@@ -11,11 +11,9 @@ use zephyrfs_proto::coordinator::{
     AbortUploadRequest, BeginUploadsRequest, CommitUploadsRequest, ComposeFileRequest, FileSummary, Refusal,
 };
 
-use super::{Api, Cause};
+use super::Api;
 use crate::proxy::{NameRules, is_encrypted};
-use crate::{Client, ClientError, EncryptionKey, StatusCode};
-
-const NO_ROOM: &str = "no active node has room for chunk c of 1 B";
+use crate::{Cause, Client, ClientError, EncryptionKey, StatusCode};
 
 fn api(server: &FakeServer) -> Api {
     let client = Client::new(server.url().parse().unwrap(), "test/1.0");
@@ -134,10 +132,7 @@ async fn circuit_breaker_stops_all_clones_after_an_outage() {
     let clone = guarded.clone();
     guarded.cluster_status().await.unwrap_err();
     let error = clone.cluster_status().await.unwrap_err();
-    assert!(
-        matches!(error.client_error(), ClientError::Unavailable { .. }),
-        "{error}"
-    );
+    assert!(matches!(error, ClientError::Unavailable { .. }), "{error}");
     assert_eq!(server.lines().len(), 1);
 
     let unguarded = api(&server);
@@ -146,26 +141,14 @@ async fn circuit_breaker_stops_all_clones_after_an_outage() {
 }
 
 #[tokio::test]
-async fn responses_have_a_cause_by_their_name_or_by_their_old_wording() {
+async fn responses_have_a_cause_by_their_name_and_not_by_their_wording() {
     let named = |name: &str| json!({"error": name, "details": "any text"});
     let worded = |text: &str| json!({"success": false, "message": text});
     for (status, body, cause) in [
-        (404, named("not found"), Some(Cause::UnknownRoute)),
         (404, named("file not found"), None),
         (403, named("receipt missing"), Some(Cause::ReceiptMissing)),
-        (
-            404,
-            worded("there is no resource at /api/v1/x"),
-            Some(Cause::UnknownRoute),
-        ),
-        (400, worded("there is no resource at /api/v1/x"), None),
-        (507, worded(NO_ROOM), Some(Cause::NoActiveNodes)),
-        (
-            507,
-            worded("old copies are being deleted; retry when they are gone"),
-            Some(Cause::ChunkBeingDeleted),
-        ),
-        (507, worded("the quota is exceeded"), None),
+        (404, worded("there is no resource at /api/v1/x"), None),
+        (507, worded("no active node has room"), None),
     ] {
         let server = FakeServer::start([Reaction::reply(status, body.to_string())]);
         let error = api(&server).cluster_status().await.unwrap_err();
@@ -175,10 +158,20 @@ async fn responses_have_a_cause_by_their_name_or_by_their_old_wording() {
     }
 }
 
+#[tokio::test]
+async fn missing_route_means_an_old_coordinator_and_not_a_missing_item() {
+    let server = FakeServer::start([Reaction::reply(
+        404,
+        r#"{"error":"not found","details":"no route"}"#,
+    )]);
+    let error = api(&server).file("a").await.unwrap_err();
+    assert!(matches!(error, ClientError::CoordinatorTooOld { .. }), "{error}");
+    assert_eq!(server.lines().len(), 1);
+}
+
 #[test]
-fn refusals_have_a_cause_by_their_fields_or_by_their_old_wording() {
-    let absent = format!("{NO_ROOM}: all 3 nodes are inactive");
-    let full = format!("{NO_ROOM}: the nodes are 1 active but too full, 2 inactive");
+fn refusals_have_a_cause_by_their_fields() {
+    let absent = "no active node has room: all 3 nodes are inactive";
     for (error, cause, details, expected) in [
         ("unknown outcome", "", "", Some(Cause::UnknownOutcome)),
         ("upload not found", "", "", Some(Cause::UploadNotFound)),
@@ -188,12 +181,11 @@ fn refusals_have_a_cause_by_their_fields_or_by_their_old_wording() {
         (
             "no node has room",
             "no active nodes",
-            &full,
+            "",
             Some(Cause::NoActiveNodes),
         ),
-        ("no node has room", "nodes full", &absent, Some(Cause::NodesFull)),
-        ("no node has room", "", &absent, Some(Cause::NoActiveNodes)),
-        ("no node has room", "", &full, Some(Cause::NodesFull)),
+        ("no node has room", "nodes full", absent, Some(Cause::NodesFull)),
+        ("no node has room", "", absent, None),
         (
             "too few copies",
             "a cause of a later release",
@@ -215,11 +207,6 @@ fn refusals_have_a_cause_by_their_fields_or_by_their_old_wording() {
 fn grpc_statuses_have_a_cause_by_their_code_or_their_wording() {
     for (code, message, expected) in [
         (Code::Unimplemented, "", Some(Cause::UnknownRoute)),
-        (
-            Code::PermissionDenied,
-            "a node must not call Unknown",
-            Some(Cause::UnknownRoute),
-        ),
         (Code::PermissionDenied, "a node must not call DeleteFile", None),
         (
             Code::ResourceExhausted,

@@ -9,8 +9,8 @@ use zephyrfs_proto::rest::{
     Success,
 };
 
-use super::{Api, ApiCall, ApiError, Pages};
-use crate::{Request, RetrySafety};
+use super::{Api, ApiCall, Pages};
+use crate::{ClientError, Request, RetrySafety};
 
 /// The response to a request for several files, each of which has its own result.
 #[derive(Debug)]
@@ -26,8 +26,6 @@ pub struct Batch<T> {
 
 impl Api {
     /// Returns the limits of uploads. With an id, they include the quota and the policy of that file.
-    ///
-    /// A cluster that has no uploads yet refuses this with status 404 or 409.
     pub fn upload_limits(&self, id: Option<&str>) -> ApiCall<'static, UploadLimits> {
         self.call(Request::get(["uploads", "limits"]).optional_query("id", id))
     }
@@ -36,13 +34,13 @@ impl Api {
     pub async fn begin_uploads(
         &self,
         uploads: &BeginUploadsRequest,
-    ) -> Result<Batch<BeginUploadsResponse>, ApiError> {
+    ) -> Result<Batch<BeginUploadsResponse>, ClientError> {
         self.post(&["uploads"], uploads, RetrySafety::Idempotent)
             .batch()
             .await
     }
 
-    /// Begins an upload if its checks pass. Releases before 0.19 lack this route.
+    /// Begins an upload if its checks pass.
     pub(crate) fn begin_checked_upload(
         &self,
         upload: &BeginCheckedUploadRequest,
@@ -55,7 +53,7 @@ impl Api {
     pub async fn commit_uploads(
         &self,
         uploads: &CommitUploadsRequest,
-    ) -> Result<Batch<CommitUploadsResponse>, ApiError> {
+    ) -> Result<Batch<CommitUploadsResponse>, ClientError> {
         self.post(&["uploads", "commit"], uploads, self.new_key())
             .batch()
             .await

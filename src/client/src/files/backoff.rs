@@ -7,8 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Files;
 use super::suspects::NodeFailure;
-use crate::ClientError;
-use crate::NODES_ARE_BUSY;
+use crate::{Cause, ClientError};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(4);
@@ -38,10 +37,13 @@ impl Backoff {
             let timeout = humantime::format_duration(files.timeout);
             let reasons: Vec<_> = failures.iter().map(|failure| failure.reason.as_str()).collect();
             let attempts = format!(
-                "{NODES_ARE_BUSY} for longer than the timeout of {timeout} ({})",
+                "the storage nodes are busy for longer than the timeout of {timeout} ({})",
                 reasons.join("; ")
             );
-            return Err(ClientError::Unavailable { attempts });
+            return Err(ClientError::Unavailable {
+                attempts,
+                cause: Some(Cause::NodesBusy),
+            });
         }
 
         let longest = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(self.pauses));
@@ -57,6 +59,8 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+
+    use reqwest::header::{HeaderMap, RETRY_AFTER};
     use std::time::Duration;
 
     use tokio::time::Instant;
@@ -65,16 +69,16 @@ mod tests {
     use crate::files::suspects::Suspects;
     use crate::{Client, ClientFiles, NodeClient, NodeError, StatusCode};
 
-    /// Returns the pauses of a transfer whose only node always gives this reason.
-    async fn pauses(suspects: &Suspects, reason: &str) -> Vec<Duration> {
+    /// Returns the pauses of a transfer whose only node is always busy, and may ask for a pause of some seconds.
+    async fn pauses(suspects: &Suspects, retry_after: Option<u16>) -> Vec<Duration> {
         let client = Client::new("http://unused.invalid".parse().unwrap(), "test");
         let nodes = NodeClient::new("test", &ClientFiles::default(), None).unwrap();
         let files = Files::new(Arc::new(client), nodes);
-        let error = NodeError::Refused {
-            address: "node".to_owned(),
-            status: StatusCode::SERVICE_UNAVAILABLE,
-            reason: reason.to_owned(),
-        };
+        let headers: HeaderMap = retry_after
+            .map(|seconds| (RETRY_AFTER, seconds.into()))
+            .into_iter()
+            .collect();
+        let error = NodeError::of_response("node", StatusCode::SERVICE_UNAVAILABLE, "busy", &headers);
         let mut backoff = Backoff::default();
         let mut pauses = Vec::new();
         loop {
@@ -90,25 +94,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn pauses_grow_and_all_files_of_a_call_share_the_timeout() {
         let suspects = Suspects::default();
-        let first = pauses(&suspects, "busy").await;
+        let first = pauses(&suspects, None).await;
         assert!(first[..6].is_sorted() && first[5] > first[0] * 10, "{first:?}");
         assert!(first.iter().all(|pause| *pause <= MAX_PAUSE), "{first:?}");
         assert_eq!(first.iter().sum::<Duration>().as_secs(), 60);
-        assert!(pauses(&suspects, "busy").await.is_empty());
+        assert!(pauses(&suspects, None).await.is_empty());
 
         suspects.clear("node");
-        let after_success = pauses(&suspects, "busy").await;
+        let after_success = pauses(&suspects, None).await;
         assert_eq!(after_success.iter().sum::<Duration>().as_secs(), 60);
     }
 
     #[tokio::test(start_paused = true)]
     async fn retry_after_is_awaited_only_within_the_timeout() {
-        let within = pauses(&Suspects::default(), "busy; Retry-After: 25").await;
+        let within = pauses(&Suspects::default(), Some(25)).await;
         assert_eq!(within, [Duration::from_secs(25); 2]);
-        assert!(
-            pauses(&Suspects::default(), "busy; Retry-After: 61")
-                .await
-                .is_empty()
-        );
+        assert!(pauses(&Suspects::default(), Some(61)).await.is_empty());
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-use super::TransferError;
+use crate::ClientError;
 
 /// The unit in which spools count memory and disk space, in bytes.
 pub const SPOOL_UNIT: u64 = 64 << 10;
@@ -137,7 +137,7 @@ impl Budget {
     ///
     /// # Errors
     /// None while the budget exists.
-    pub async fn transit(&self, bytes: u64) -> Result<Option<SemaphorePermit<'_>>, TransferError> {
+    pub async fn transit(&self, bytes: u64) -> Result<Option<SemaphorePermit<'_>>, ClientError> {
         let Some(lanes) = &self.0.transit else {
             return Ok(None);
         };
@@ -149,7 +149,7 @@ impl Budget {
         // Content that is larger than its whole lane travels alone.
         let wanted = bytes.max(MIN_TRANSFER).min(lane.size.into());
         let permit = lane.free_bytes.acquire_many(wanted as u32).await;
-        permit.map(Some).map_err(|_closed| TransferError::Aborted)
+        permit.map(Some).map_err(|_closed| ClientError::Aborted)
     }
 
     /// Returns the number of chunks that a stream reads at the same time.

@@ -13,8 +13,8 @@ use std::time::SystemTime;
 use blake3::{Hash, Hasher};
 use zephyrfs_cipher::{EncryptionKey, FRAME};
 
-use super::TransferError;
 use super::boundaries::{Boundaries, CONTENT_DEFINED_SIZES};
+use crate::ClientError;
 
 /// The highest limit that a coordinator can be configured with (`limits.max_chunks_per_file`).
 const MAX_CHUNKS: u64 = 1 << 20;
@@ -55,7 +55,7 @@ pub fn read(
     path: &Path,
     chunk_size: u64,
     progress: impl FnMut(u64, u64),
-) -> Result<ChunkedFile, TransferError> {
+) -> Result<ChunkedFile, ClientError> {
     let metadata = fs::metadata(path).map_err(|source| cannot_read(path, source))?;
     let format = ChunkFormat::fixed(chunk_size, None);
     read_known(path, &metadata, format, Appends::Refuse, progress)
@@ -100,7 +100,7 @@ pub(super) fn read_known(
     format: ChunkFormat<'_>,
     appends: Appends,
     mut progress: impl FnMut(u64, u64),
-) -> Result<ChunkedFile, TransferError> {
+) -> Result<ChunkedFile, ClientError> {
     let unreadable = |source| cannot_read(path, source);
     // Check the type before opening: opening a pipe would block until there is a writer.
     require_regular(path, metadata)?;
@@ -124,7 +124,7 @@ pub(super) fn read_known(
             return Ok(content);
         }
     }
-    Err(TransferError::Changed {
+    Err(ClientError::Changed {
         path: path.to_owned(),
         step: "read",
         change,
@@ -137,7 +137,7 @@ pub(super) fn of_reader(
     content: impl Read,
     size: u64,
     format: ChunkFormat<'_>,
-) -> Result<ChunkedFile, TransferError> {
+) -> Result<ChunkedFile, ClientError> {
     let format = checked(name, size, format)?;
     hash_chunks(content, format, |_| {}).map_err(|error| cannot_read(name, error))
 }
@@ -150,31 +150,31 @@ pub(super) fn of_segment(
     size: u64,
     format: ChunkFormat<'_>,
     stream: &mut Hasher,
-) -> Result<ChunkedFile, TransferError> {
+) -> Result<ChunkedFile, ClientError> {
     let format = checked(name, size, format)?;
     hash_chunks_into(content, format, stream, |_| {}).map_err(|error| cannot_read(name, error))
 }
 
-pub(super) fn cannot_read(path: &Path, error: io::Error) -> TransferError {
-    TransferError::io(format!("read {}", path.display()), error)
+pub(super) fn cannot_read(path: &Path, error: io::Error) -> ClientError {
+    ClientError::io(format!("read {}", path.display()), error)
 }
 
 /// Refuses a format with which content of this size would have more chunks than any coordinator accepts.
-fn checked<'k>(path: &Path, size: u64, format: ChunkFormat<'k>) -> Result<ChunkFormat<'k>, TransferError> {
+fn checked<'k>(path: &Path, size: u64, format: ChunkFormat<'k>) -> Result<ChunkFormat<'k>, ClientError> {
     let chunk_size = format.chunk_size.max(1);
     let min_chunk_size = size.div_ceil(MAX_CHUNKS);
     if chunk_size < min_chunk_size {
         let path = path.to_owned();
-        return Err(TransferError::TooManyChunks { path, min_chunk_size });
+        return Err(ClientError::TooManyChunks { path, min_chunk_size });
     }
     Ok(ChunkFormat { chunk_size, ..format })
 }
 
-fn require_regular(path: &Path, metadata: &Metadata) -> Result<(), TransferError> {
+fn require_regular(path: &Path, metadata: &Metadata) -> Result<(), ClientError> {
     if metadata.is_file() {
         return Ok(());
     }
-    Err(TransferError::NotARegularFile {
+    Err(ClientError::NotARegularFile {
         path: path.to_owned(),
         kind: if metadata.is_dir() {
             "a directory"
@@ -331,7 +331,7 @@ mod tests {
     use std::io::{self, Read, Write};
     use std::time::{Duration, SystemTime};
 
-    use super::{Appends, ChunkFormat, ChunkedFile, TransferError, hash_chunks, read, read_known};
+    use super::{Appends, ChunkFormat, ChunkedFile, ClientError, hash_chunks, read, read_known};
 
     fn sizes(content: &ChunkedFile) -> Vec<u64> {
         content.chunks.iter().map(|chunk| chunk.size).collect()
@@ -453,7 +453,7 @@ mod tests {
             })
             .unwrap_err();
             assert!(
-                matches!(&error, TransferError::Changed { change, .. } if change == expected),
+                matches!(&error, ClientError::Changed { change, .. } if change == expected),
                 "{error}"
             );
         }
@@ -465,9 +465,9 @@ mod tests {
         let error = read(directory.path(), 4, |_, _| {}).unwrap_err();
         assert!(error.to_string().contains("is a directory"), "{error}");
         let error = read("/dev/zero".as_ref(), 4, |_, _| {}).unwrap_err();
-        assert!(matches!(error, TransferError::NotARegularFile { .. }), "{error}");
+        assert!(matches!(error, ClientError::NotARegularFile { .. }), "{error}");
         let error = read(&directory.path().join("none"), 4, |_, _| {}).unwrap_err();
-        assert!(matches!(error, TransferError::Io { .. }), "{error}");
+        assert!(matches!(error, ClientError::Io { .. }), "{error}");
     }
 
     #[test]
@@ -481,7 +481,7 @@ mod tests {
         assert!(
             matches!(
                 error,
-                TransferError::TooManyChunks {
+                ClientError::TooManyChunks {
                     min_chunk_size: 5,
                     ..
                 }

@@ -8,7 +8,7 @@ use super::attributes::Kind;
 use super::folders::{REQUESTS, prefix_of};
 use super::listing::{Version, Versions, When};
 use super::rules::{MoveRules, Placement, PolicyComparison, Taken};
-use super::{Files, Outcome, Report, Transfer, TransferError, put};
+use super::{Files, Outcome, Report, Transfer};
 use crate::ClientError;
 
 /// Options for copying and moving files.
@@ -46,13 +46,13 @@ impl Files {
     /// The files follow the policies of their new ids. The notices of the report name the settings that they lose.
     ///
     /// # Errors
-    /// `NotFound`, `Invalid`, `Rejected` or `Client`. The report has the failures of single files.
+    /// `NotFound`, `Invalid`, `Refused` or the error of a request. The report has the failures of single files.
     pub async fn copy(
         &self,
         source: &str,
         target: &str,
         options: &CopyOptions,
-    ) -> Result<Report, TransferError> {
+    ) -> Result<Report, ClientError> {
         self.place(source, target, options, false).await
     }
 
@@ -65,7 +65,7 @@ impl Files {
         source: &str,
         target: &str,
         options: &CopyOptions,
-    ) -> Result<Report, TransferError> {
+    ) -> Result<Report, ClientError> {
         self.place(source, target, options, true).await
     }
 
@@ -75,9 +75,8 @@ impl Files {
         target: &str,
         options: &CopyOptions,
         moves: bool,
-    ) -> Result<Report, TransferError> {
+    ) -> Result<Report, ClientError> {
         let transfer = Transfer::new(self);
-        put::require_compositions(put::limits(&transfer, None).await?.as_ref(), "moving and copying")?;
         let mut files = transfer.file_versions(source, When::Now).await?;
         let is_folder = files.is_empty();
         if is_folder {
@@ -87,12 +86,12 @@ impl Files {
                 .versions;
         }
         if files.is_empty() {
-            return Err(TransferError::NotFound(format!(
+            return Err(ClientError::NotFound(format!(
                 "there is no file or folder {source}"
             )));
         }
         if is_folder && !options.recursive {
-            return Err(TransferError::Invalid(format!("{source} is a folder; add -r")));
+            return Err(ClientError::Invalid(format!("{source} is a folder; add -r")));
         }
         let (source, target) = ids(source, target, is_folder)?;
         let existing = if is_folder {
@@ -123,7 +122,7 @@ impl Files {
 }
 
 /// Returns the starts of the old and the new ids. They do not depend on what exists at the target, so a repeated call means the same.
-fn ids(source: &str, target: &str, is_folder: bool) -> Result<(String, String), TransferError> {
+fn ids(source: &str, target: &str, is_folder: bool) -> Result<(String, String), ClientError> {
     let name = source.trim_end_matches('/').rsplit('/').next().unwrap_or(source);
     // With a slash after both, as a shell completes them, the content of one folder goes into the other.
     let keeps_name = (target.is_empty() || target.ends_with('/')) && !source.ends_with('/');
@@ -142,12 +141,12 @@ fn ids(source: &str, target: &str, is_folder: bool) -> Result<(String, String), 
         prefix_of(&target)
     };
     if keeps_name && source == target {
-        return Err(TransferError::Invalid(format!(
+        return Err(ClientError::Invalid(format!(
             "{name} is already in that folder; to name its content instead, write {source}"
         )));
     }
     if source != target && target.starts_with(&source) {
-        return Err(TransferError::Invalid(format!(
+        return Err(ClientError::Invalid(format!(
             "{target} is inside {source}; choose a target outside of it"
         )));
     }
@@ -160,7 +159,7 @@ impl Copying<'_> {
     }
 
     /// Takes the policies along if the options say so. Returns notices about that, and about the settings that are lost.
-    async fn settle_policies(&self, entries: &Versions) -> Result<Vec<String>, TransferError> {
+    async fn settle_policies(&self, entries: &Versions) -> Result<Vec<String>, ClientError> {
         if self.source == self.target {
             return Ok(vec![
                 "the source and the target are the same, so nothing was changed".to_owned(),
@@ -194,13 +193,13 @@ impl Copying<'_> {
         policies: &mut PolicyComparison,
         entries: &Versions,
         ids: &[&str],
-    ) -> Result<Vec<String>, TransferError> {
+    ) -> Result<Vec<String>, ClientError> {
         let api = &self.transfer.api;
         let planned = policies.plan(ids)?;
         for (id, version) in entries {
             let is_plain = version.kind == Kind::File && key_id_of(&version.hash).is_none();
             if is_plain && policies.requires_encryption(&self.new_id(id)) {
-                return Err(TransferError::Rejected(format!(
+                return Err(ClientError::Refused(format!(
                     "{id} is not encrypted, so the policy would refuse it at the target, and nothing was changed; \
                      encrypt it first with `coordinator key rotate --include-plain`"
                 )));
@@ -219,7 +218,7 @@ impl Copying<'_> {
             } else {
                 continue;
             };
-            return Err(TransferError::Rejected(format!(
+            return Err(ClientError::Refused(format!(
                 "the policy for the target ({policy}) would {reason}, so nothing was changed; \
                  set it with `coordinator policy set` if that is intended, or choose another target"
             )));
@@ -264,8 +263,8 @@ impl Copying<'_> {
         report.sorted()
     }
 
-    async fn place(&self, id: &str, target: &str, version: &Version) -> Result<Outcome, TransferError> {
-        let exists = || TransferError::Rejected(format!("{target} exists; add --overwrite to replace it"));
+    async fn place(&self, id: &str, target: &str, version: &Version) -> Result<Outcome, ClientError> {
+        let exists = || ClientError::Refused(format!("{target} exists; add --overwrite to replace it"));
         if id == target {
             return Ok(Outcome::Unchanged);
         }
@@ -273,7 +272,7 @@ impl Copying<'_> {
             return self.drop_folder_entry(id, version).await;
         }
         if self.is_folder && target.starts_with(&self.source) {
-            return Err(TransferError::Invalid(format!(
+            return Err(ClientError::Invalid(format!(
                 "its new id {target} would be inside the source; use another folder in between"
             )));
         }
@@ -301,18 +300,18 @@ impl Copying<'_> {
             may_replace,
         };
         if self.options.dry_run {
-            return Ok(self
+            return self
                 .transfer
                 .rehearse(placement.request(), version.size, expected)
-                .await?);
+                .await;
         }
         placement.carry_out(&self.transfer.api).await?.ok_or_else(exists)
     }
 
     /// Handles the entry of a folder whose content goes to the top. The top folder has no entry that it could become.
-    async fn drop_folder_entry(&self, id: &str, version: &Version) -> Result<Outcome, TransferError> {
+    async fn drop_folder_entry(&self, id: &str, version: &Version) -> Result<Outcome, ClientError> {
         if version.size > 0 {
-            return Err(TransferError::Rejected(format!(
+            return Err(ClientError::Refused(format!(
                 "{id} itself has content, which the top folder cannot take; choose another target"
             )));
         }

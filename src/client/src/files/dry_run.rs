@@ -48,6 +48,7 @@ fn refusal(status: StatusCode, reason: String) -> ClientError {
         status,
         reason,
         url: "the dry run".to_owned(),
+        cause: None,
     }
 }
 
@@ -59,7 +60,7 @@ impl Transfer {
         size: u64,
         is_plain: bool,
     ) -> Result<(), ClientError> {
-        let limits = put::limits(self, Some(id)).await?.unwrap_or_default();
+        let limits = put::limits(self, Some(id)).await?;
         if is_plain && limits.requires_encryption {
             return Err(refusal(
                 StatusCode::CONFLICT,
@@ -78,12 +79,7 @@ impl Transfer {
     ) -> Result<Outcome, ClientError> {
         request.dry_run = true;
         let id = &request.file_id;
-        let Some(limits) = put::limits(self, Some(id))
-            .await?
-            .filter(|limits| limits.can_compose)
-        else {
-            return Ok(expected);
-        };
+        let limits = put::limits(self, Some(id)).await?;
         match self.compose(&request).await {
             // Earlier changes of this run may make room.
             Err(error)
@@ -95,9 +91,7 @@ impl Transfer {
             && let Some(quota) = limits.quota
             && let [source] = &request.sources[..]
         {
-            let before = put::limits(self, Some(&source.file_id))
-                .await?
-                .and_then(|limits| limits.quota);
+            let before = put::limits(self, Some(&source.file_id)).await?.quota;
             // A move within one quota needs no room.
             if before.is_some_and(|before| quota_prefix(&source.file_id, before) == quota_prefix(id, quota)) {
                 size = 0;

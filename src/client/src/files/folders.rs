@@ -4,7 +4,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_proto::coordinator::{AbortUploadRequest, FileSummary};
 
 use super::attributes::Kind;
-use super::{Files, Outcome, Report, Transfer, TransferError};
+use super::{Files, Outcome, Report, Transfer};
 use crate::ClientError;
 
 /// Requests that run at the same time.
@@ -36,8 +36,8 @@ impl Files {
     /// Aborts all unfinished uploads of a file, and returns their number.
     ///
     /// # Errors
-    /// `Client`.
-    pub async fn abort_uploads(&self, id: &str) -> Result<usize, TransferError> {
+    /// The error of a request.
+    pub async fn abort_uploads(&self, id: &str) -> Result<usize, ClientError> {
         let api = Transfer::new(self).api;
         let mut found = Vec::new();
         let mut uploads = api.uploads(id).items();
@@ -58,8 +58,8 @@ impl Files {
     /// Deletes a folder with everything in it, and a file with this id.
     ///
     /// # Errors
-    /// `NotFound` or `Client`. The report has the failures of single files.
-    pub async fn delete_folder(&self, id: &str, dry_run: bool) -> Result<Report, TransferError> {
+    /// `NotFound` or the error of a request. The report has the failures of single files.
+    pub async fn delete_folder(&self, id: &str, dry_run: bool) -> Result<Report, ClientError> {
         let transfer = Transfer::new(self);
         let prefix = prefix_of(id);
         let listed = transfer.api.entries(&prefix).items();
@@ -74,9 +74,7 @@ impl Files {
             });
         }
         if entries.is_empty() {
-            return Err(TransferError::NotFound(format!(
-                "there is no file or folder {id}"
-            )));
+            return Err(ClientError::NotFound(format!("there is no file or folder {id}")));
         }
         let mut report = Report::default();
         transfer.delete_all(entries, dry_run, &mut report).await;
@@ -95,10 +93,10 @@ impl Transfer {
         folder: &str,
         doomed: &[Entry],
         stored: usize,
-    ) -> Result<(), TransferError> {
+    ) -> Result<(), ClientError> {
         let doomed = count_files(doomed);
         if doomed > stored / 2 && !(self.files.confirm)(folder, doomed, stored) {
-            return Err(TransferError::Rejected(
+            return Err(ClientError::Refused(
                 "the deletion was not confirmed, so nothing was changed".to_owned(),
             ));
         }
@@ -109,7 +107,7 @@ impl Transfer {
     pub(super) async fn delete_all(&self, entries: Vec<Entry>, dry_run: bool, report: &mut Report) {
         let deleting = stream::iter(entries).map(|entry| async move {
             if !dry_run && let Err(error) = self.api.delete_file(&entry.id).optional().await {
-                return (entry, Err(error.into()));
+                return (entry, Err(error));
             }
             (entry, Ok(Outcome::Deleted))
         });
@@ -123,7 +121,7 @@ impl Report {
             match result {
                 Ok(_) if entry.kind == Kind::Folder => {}
                 Ok(outcome) => self.add(entry.id, entry.size, outcome),
-                Err(error) => self.failures.push((entry.id, error.into())),
+                Err(error) => self.failures.push((entry.id, error)),
             }
         }
     }

@@ -9,7 +9,7 @@ use super::attributes::Kind;
 use super::folders::{Entry, REQUESTS, prefix_of};
 use super::listing::{Snapshot, Version, Versions, When};
 use super::rules::Taken;
-use super::{Outcome, Report, RestoreOptions, Transfer, TransferError};
+use super::{Outcome, Report, RestoreOptions, Transfer};
 use crate::api::FileVersion;
 use crate::{ClientError, Request, StatusCode};
 
@@ -63,8 +63,8 @@ pub(super) fn restoration(id: &str, version: &str) -> ComposeFileRequest {
     }
 }
 
-pub(super) fn is_gone(error: &TransferError) -> bool {
-    matches!(error, TransferError::Client(error) if error.status() == Some(StatusCode::GONE))
+pub(super) fn is_gone(error: &ClientError) -> bool {
+    error.status() == Some(StatusCode::GONE)
 }
 
 /// The steps from the current files to those of a moment.
@@ -90,7 +90,7 @@ impl Rollback {
     fn fail(&mut self, id: String, reason: &str) {
         self.report
             .failures
-            .push((id, TransferError::Rejected(reason.to_owned())));
+            .push((id, ClientError::Refused(reason.to_owned())));
     }
 
     /// `taken` has the ids above the restored ones.
@@ -150,18 +150,16 @@ impl Transfer {
         moment: Option<&Moment>,
     ) -> Result<Option<FileRecord>, ClientError> {
         let Some(moment) = moment else {
-            return Ok(self.api.file(id).await?);
+            return self.api.file(id).await;
         };
         match self.api.file_version(id, FileVersion::At(moment)).await {
-            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) && !error.is_unknown_route() => {
-                Ok(None)
-            }
+            Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),
             response => Ok(response?.file_info),
         }
     }
 
     /// Returns the file and the folder with an id at a moment. With `with_later`, an id without a version gets its next one.
-    async fn past(&self, id: &str, moment: &Moment, with_later: bool) -> Result<Snapshot, TransferError> {
+    async fn past(&self, id: &str, moment: &Moment, with_later: bool) -> Result<Snapshot, ClientError> {
         let when = if with_later { When::AtOrAfter } else { When::At };
         let mut past = self.folder_versions(id, when(moment)).await?;
         let pinned = past.coverage.at.clone().unwrap_or_else(|| moment.clone());
@@ -186,7 +184,7 @@ impl Transfer {
         id: &str,
         moment: &Moment,
         options: &RestoreOptions,
-    ) -> Result<Report, TransferError> {
+    ) -> Result<Report, ClientError> {
         let is_exact = options.at.is_some();
         let past = self.past(id, moment, !is_exact).await?;
         let then = past.versions;
@@ -205,7 +203,7 @@ impl Transfer {
         let delete = is_exact && options.delete;
         let is_single = then.get(id).is_some_and(|version| version.kind != Kind::Folder);
         if is_exact && then.is_empty() && unknown.is_empty() && (!delete || now.is_empty()) {
-            return Err(TransferError::NotFound(format!(
+            return Err(ClientError::NotFound(format!(
                 "there was no file or folder {id} at that moment"
             )));
         }
@@ -215,7 +213,7 @@ impl Transfer {
                 .all(|version| version.token.is_empty() && !version.follows_gap)
         {
             let notice = notice.map(|notice| format!("; {notice}")).unwrap_or_default();
-            return Err(TransferError::NotFound(format!(
+            return Err(ClientError::NotFound(format!(
                 "there is no such deleted version of a file or folder {id}{notice}"
             )));
         }
@@ -301,14 +299,14 @@ impl Transfer {
                 .push("nothing was deleted, because some files failed".to_owned());
             for (id, _) in waiting {
                 let reason = "a later file takes its name or its quota".to_owned();
-                report.failures.push((id, TransferError::Rejected(reason)));
+                report.failures.push((id, ClientError::Refused(reason)));
             }
             return report;
         }
         if dry_run && !waiting.is_empty() {
             for Entry { id, .. } in &deletions {
                 if let Err(error) = self.rehearse_write(id, 0, false).await {
-                    report.failures.push((id.clone(), error.into()));
+                    report.failures.push((id.clone(), error));
                 }
             }
         }

@@ -5,9 +5,10 @@ use serde::Serialize;
 use zephyrfs_cipher::key_id_of;
 use zephyrfs_proto::coordinator::FileSummary;
 
+use super::Files;
 use super::attributes::Kind;
-use super::{Files, TransferError};
 use crate::Api;
+use crate::ClientError;
 
 /// A file or a kept version, and the key that it needs.
 #[derive(Debug, Clone, Serialize)]
@@ -52,7 +53,7 @@ pub(super) async fn visit_current(
     api: &Api,
     path: &str,
     mut visit: impl FnMut(KeyUse),
-) -> Result<(), TransferError> {
+) -> Result<(), ClientError> {
     let mut files = api.files(path).items();
     while let Some(file) = files.try_next().await? {
         if is_selected(&file, path) {
@@ -67,8 +68,8 @@ impl Files {
     /// needs no key.
     ///
     /// # Errors
-    /// `Client`.
-    pub async fn key_uses(&self, path: &str, mut visit: impl FnMut(KeyUse)) -> Result<(), TransferError> {
+    /// The error of a request.
+    pub async fn key_uses(&self, path: &str, mut visit: impl FnMut(KeyUse)) -> Result<(), ClientError> {
         let api = self.api();
         // In this order, a file that is replaced meanwhile is still found as a version.
         visit_current(&api, path, &mut visit).await?;

@@ -6,8 +6,9 @@ use std::path::Path;
 
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
 
+use super::Files;
 use super::chunking::Chunk;
-use super::{Files, TransferError};
+use crate::ClientError;
 
 const NOT_ENCRYPTED: &str =
     "the file is not encrypted, so any writer may have stored it; add --allow-unencrypted to read it";
@@ -50,16 +51,16 @@ impl Keys {
     }
 
     /// Returns the key of a file with this hash; `None` if it needs none.
-    pub(super) fn for_reading(&self, file_hash: &str) -> Result<Option<&EncryptionKey>, TransferError> {
+    pub(super) fn for_reading(&self, file_hash: &str) -> Result<Option<&EncryptionKey>, ClientError> {
         let Some(id) = key_id_of(file_hash) else {
             if self.all.is_empty() || self.allows_plain {
                 return Ok(None);
             }
-            return Err(TransferError::Unsupported(NOT_ENCRYPTED.to_owned()));
+            return Err(ClientError::Unsupported(NOT_ENCRYPTED.to_owned()));
         };
         match self.with_id(id) {
             Some(key) => Ok(Some(key)),
-            None => Err(TransferError::Unsupported(format!(
+            None => Err(ClientError::Unsupported(format!(
                 "the file is encrypted; --encryption-key must name the file whose key starts with zfk1_{id}"
             ))),
         }
@@ -91,7 +92,7 @@ pub(super) fn file_hash<'c>(
 ///
 /// # Errors
 /// `Io` or `Invalid`. Their texts contain no secret.
-pub fn read_key(path: &Path) -> Result<EncryptionKey, TransferError> {
+pub fn read_key(path: &Path) -> Result<EncryptionKey, ClientError> {
     let read = || {
         let mut bytes = Vec::new();
         File::open(path)?.take(4 << 10).read_to_end(&mut bytes)?;
@@ -102,9 +103,9 @@ pub fn read_key(path: &Path) -> Result<EncryptionKey, TransferError> {
     };
     read().map_err(|error| {
         if path.to_string_lossy().contains("zfk1_") {
-            TransferError::Invalid("the option takes the name of a file, not the key".to_owned())
+            ClientError::Invalid("the option takes the name of a file, not the key".to_owned())
         } else {
-            TransferError::io(format!("read the key in {}", path.display()), error)
+            ClientError::io(format!("read the key in {}", path.display()), error)
         }
     })
 }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use futures::{FutureExt as _, TryStreamExt as _};
+use futures::FutureExt as _;
 use serde::Serialize;
 use zephyrfs_proto::coordinator::{FileSummary, FolderEntry, Subfolder, UnknownHistory};
 
 use super::attributes::Kind;
 use super::folders::{Entry, prefix_of};
-use super::{Files, Moment, Transfer, TransferError};
+use super::{Files, Moment, Transfer};
 use crate::api::FolderQuery;
-use crate::{Api, ApiError};
+use crate::{Api, ClientError};
 
 /// The content of a folder.
 #[derive(Debug, Default, Serialize)]
@@ -94,7 +94,7 @@ impl Listing {
     }
 
     /// Reads a folder whose subfolders the coordinator sums up.
-    async fn of_folder(api: &Api, query: &FolderQuery<'_>, limit: usize) -> Result<Self, ApiError> {
+    async fn of_folder(api: &Api, query: &FolderQuery<'_>, limit: usize) -> Result<Self, ClientError> {
         let mut listing = Self::default();
         let mut unknown = Unknown::default();
         let mut pages = api.folder(query).with_page_size(limit.saturating_add(1));
@@ -111,26 +111,6 @@ impl Listing {
             listing.truncate(limit);
         }
         listing.unknown = unknown.into_entries();
-        Ok(listing)
-    }
-
-    /// Reads all entries below a prefix and sums up the subfolders here, because an older coordinator cannot.
-    async fn of_entries(api: &Api, prefix: &str, limit: usize) -> Result<Self, ApiError> {
-        let mut listing = Self::default();
-        let mut entries = api.entries(prefix).items();
-        while !listing.is_truncated
-            && let Some(file) = entries.try_next().await?
-        {
-            match file.file_id.strip_prefix(prefix).and_then(|name| name.find('/')) {
-                Some(slash) => listing.add_folder(Subfolder {
-                    prefix: file.file_id[..=prefix.len() + slash].to_owned(),
-                    files: (Kind::of(file.attributes.as_ref()) != Kind::Folder).into(),
-                    size: file.file_size,
-                }),
-                None => listing.add_file(file, prefix),
-            }
-            listing.truncate(limit);
-        }
         Ok(listing)
     }
 
@@ -193,16 +173,16 @@ impl Unknown {
         prefixes.chain(self.ids.into_iter().map(entry(true))).collect()
     }
 
-    pub(super) fn into_failures(self) -> impl Iterator<Item = (String, TransferError)> {
+    pub(super) fn into_failures(self) -> impl Iterator<Item = (String, ClientError)> {
         let reasons = self.prefixes.into_iter().chain(self.ids);
-        reasons.map(|(name, reason)| (name, TransferError::Rejected(reason)))
+        reasons.map(|(name, reason)| (name, ClientError::Refused(reason)))
     }
 }
 
 /// Returns the query for all entries below a prefix.
-pub(super) fn entries<'q>(prefix: &'q str, at: Option<&'q Moment>) -> Result<FolderQuery<'q>, TransferError> {
+pub(super) fn entries<'q>(prefix: &'q str, at: Option<&'q Moment>) -> Result<FolderQuery<'q>, ClientError> {
     if matches!(at, Some(Moment::Version(_))) {
-        return Err(TransferError::Invalid(
+        return Err(ClientError::Invalid(
             "only a single file has versions; for a folder, name a time".to_owned(),
         ));
     }
@@ -218,21 +198,21 @@ impl Files {
     /// Lists up to `limit` files and folders whose ids start with a prefix. Everything after the next slash is summed up.
     ///
     /// # Errors
-    /// `Client`.
-    pub async fn list(&self, prefix: &str, limit: usize) -> Result<Listing, TransferError> {
+    /// The error of a request.
+    pub async fn list(&self, prefix: &str, limit: usize) -> Result<Listing, ClientError> {
         self.list_with(prefix, limit, &ListOptions::default()).await
     }
 
     /// Like [`Self::list`], with options.
     ///
     /// # Errors
-    /// `Client`, also if the history does not reach back to the moment.
+    /// The error of a request, also if the history does not reach back to the moment.
     pub async fn list_with(
         &self,
         prefix: &str,
         limit: usize,
         options: &ListOptions,
-    ) -> Result<Listing, TransferError> {
+    ) -> Result<Listing, ClientError> {
         let api = self.api();
         let query = FolderQuery {
             delimiter: if options.recursive { "" } else { "/" },
@@ -241,21 +221,15 @@ impl Files {
             skip_unknown: options.skip_unknown,
             ..entries(prefix, options.at.as_ref())?
         };
-        let has_fallback = options.at.is_none() && options.start_after.is_empty() && !options.recursive;
-        match Listing::of_folder(&api, &query, limit).await {
-            Err(error) if error.is_unknown_route() && has_fallback => {
-                Ok(Listing::of_entries(&api, prefix, limit).await?)
-            }
-            listing => Ok(listing?),
-        }
+        Listing::of_folder(&api, &query, limit).await
     }
 
     /// Returns the id that a user means by a path. A leading slash is dropped, unless something is stored under that spelling, or the caller
     /// may use only that one.
     ///
     /// # Errors
-    /// `Client`.
-    pub async fn resolve(&self, path: &str) -> Result<String, TransferError> {
+    /// The error of a request.
+    pub async fn resolve(&self, path: &str) -> Result<String, ClientError> {
         let Some(bare) = path
             .strip_prefix('/')
             .filter(|bare| !matches!(*bare, "" | "." | ".."))
@@ -271,22 +245,21 @@ impl Files {
         ];
         for lookup in lookups {
             match lookup.await {
-                Err(error) if error.is_forbidden() || error.is_unknown_route() => {
+                Err(error) if error.is_forbidden() => {
                     return Ok(if is_used { path } else { bare }.to_owned());
                 }
                 has_items => is_used |= has_items?,
             }
         }
-        let is_meant = is_used
-            || matches!(self.exists(bare).await, Err(TransferError::Client(error)) if error.is_forbidden());
+        let is_meant = is_used || matches!(self.exists(bare).await, Err(error) if error.is_forbidden());
         Ok(if is_meant { path } else { bare }.to_owned())
     }
 
     /// Returns true if a file or a folder has this id.
     ///
     /// # Errors
-    /// `Client`.
-    pub async fn exists(&self, id: &str) -> Result<bool, TransferError> {
+    /// The error of a request.
+    pub async fn exists(&self, id: &str) -> Result<bool, ClientError> {
         let api = self.api();
         let is_folder = api.entries(&prefix_of(id)).has_items().await?;
         match api.file(id).await {
@@ -302,7 +275,7 @@ impl Transfer {
         &self,
         query: FolderQuery<'_>,
         mut visit: impl FnMut(FileSummary, FolderEntry),
-    ) -> Result<Coverage, ApiError> {
+    ) -> Result<Coverage, ClientError> {
         let mut coverage = Coverage::default();
         let mut pages = self.api.folder(&query);
         while let Some(page) = pages.next_page().await? {
@@ -317,7 +290,7 @@ impl Transfer {
     }
 
     /// Returns the entries of a folder. An empty id is the top folder.
-    pub(super) async fn folder_versions(&self, id: &str, when: When<'_>) -> Result<Snapshot, TransferError> {
+    pub(super) async fn folder_versions(&self, id: &str, when: When<'_>) -> Result<Snapshot, ClientError> {
         let prefix = if id.is_empty() {
             String::new()
         } else {
@@ -327,7 +300,7 @@ impl Transfer {
     }
 
     /// Returns the file or the link with this id, if there is one.
-    pub(super) async fn file_versions(&self, id: &str, when: When<'_>) -> Result<Versions, TransferError> {
+    pub(super) async fn file_versions(&self, id: &str, when: When<'_>) -> Result<Versions, ClientError> {
         if id.is_empty() || id.ends_with('/') {
             return Ok(Versions::new());
         }
@@ -338,7 +311,7 @@ impl Transfer {
         Ok(self.snapshot(query).await?.versions)
     }
 
-    async fn snapshot(&self, query: FolderQuery<'_>) -> Result<Snapshot, TransferError> {
+    async fn snapshot(&self, query: FolderQuery<'_>) -> Result<Snapshot, ClientError> {
         let mut versions = Versions::new();
         let add = |file: FileSummary, entry| {
             versions.insert(file.file_id.clone(), Version::of(file, entry));
@@ -358,7 +331,7 @@ pub(super) enum When<'m> {
 }
 
 impl<'m> When<'m> {
-    fn query(self, prefix: &'m str) -> Result<FolderQuery<'m>, TransferError> {
+    fn query(self, prefix: &'m str) -> Result<FolderQuery<'m>, ClientError> {
         match self {
             Self::Now => entries(prefix, None),
             Self::At(moment) => entries(prefix, Some(moment)),
@@ -425,9 +398,7 @@ impl Version {
     }
 
     pub(super) fn has_attributes_of(&self, other: &Self) -> bool {
-        // An older replica does not tell them.
-        let is_unknown = self.attributes_id.is_empty() || other.attributes_id.is_empty();
-        is_unknown || self.attributes_id == other.attributes_id
+        self.attributes_id == other.attributes_id
     }
 
     pub(super) const fn entry(&self, id: String) -> Entry {

@@ -7,7 +7,6 @@ mod budget;
 pub mod chunking;
 mod copy;
 mod dry_run;
-mod error;
 mod folders;
 mod get;
 mod history;
@@ -36,10 +35,8 @@ use std::time::Duration;
 
 use zephyrfs_runtime::Random;
 
-use crate::{Api, Client, NodeClient};
+use crate::{Api, Client, ClientError, NodeClient};
 pub use copy::CopyOptions;
-use error::DetailedError;
-pub use error::TransferError;
 pub use get::{GetOptions, ReadFiles, StoredFile};
 pub use history::Moment;
 pub use key_usage::KeyUse;
@@ -71,7 +68,6 @@ pub struct Files {
     keys: keys::Keys,
     zone: Option<String>,
     proxied: Option<proxy::Proxied>,
-    shortcuts: shortcuts::Shortcuts,
     speeds: speeds::Speeds,
 }
 
@@ -81,7 +77,6 @@ impl Files {
     pub fn new(client: Arc<Client>, nodes: NodeClient) -> Self {
         Self {
             client: Arc::new(client.for_transfers()),
-            shortcuts: shortcuts::Shortcuts::default(),
             nodes: Arc::new(nodes),
             random: Random::default(),
             timeout: TIMEOUT,
@@ -141,8 +136,8 @@ impl Files {
     /// Deletes a file. It can be [restored](Self::restore) for a while.
     ///
     /// # Errors
-    /// `NotFound` or `Client`.
-    pub async fn delete(&self, id: &str) -> Result<(), TransferError> {
+    /// `NotFound` or the error of a request.
+    pub async fn delete(&self, id: &str) -> Result<(), ClientError> {
         match self.api().delete_file(id).optional().await? {
             Some(_) => Ok(()),
             None => Err(no_file(id)),
@@ -150,15 +145,15 @@ impl Files {
     }
 }
 
-fn no_file(id: &str) -> TransferError {
-    TransferError::NotFound(format!("there is no file {id}"))
+fn no_file(id: &str) -> ClientError {
+    ClientError::NotFound(format!("there is no file {id}"))
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
-    use super::{Files, GetOptions, LocalFiles, MAX_CHUNK, PutOptions, TransferError};
+    use super::{ClientError, Files, GetOptions, LocalFiles, MAX_CHUNK, PutOptions};
     use crate::{Client, ClientFiles, NodeClient};
 
     #[tokio::test]
@@ -185,7 +180,7 @@ mod tests {
                 chunk_size,
             };
             let result = files.put_bytes("a", "x".into(), &options).await;
-            assert!(matches!(result, Err(TransferError::Invalid(_))), "{result:?}");
+            assert!(matches!(result, Err(ClientError::Invalid(_))), "{result:?}");
         }
     }
 }

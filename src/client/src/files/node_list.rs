@@ -10,7 +10,7 @@ use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, ZONE};
 use zephyrfs_proto::rest::NodeRecord;
 
 use super::transfer::Transfer;
-use crate::ApiError;
+use crate::ClientError;
 
 /// Minimum time between two requests for the list of nodes.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -114,7 +114,7 @@ impl Transfer {
     }
 
     /// Returns the storage nodes. The list may be as old as the transfer.
-    pub(super) async fn nodes(&self) -> Result<Arc<NodeList>, ApiError> {
+    pub(super) async fn nodes(&self) -> Result<Arc<NodeList>, ClientError> {
         let mut known = self.node_list.lock().await;
         if let Some(list) = &*known {
             return Ok(Arc::clone(list));
@@ -130,7 +130,7 @@ impl Transfer {
     }
 
     /// Returns a recent list of the storage nodes, because some of the known ones have failed.
-    pub(super) async fn current_nodes(&self) -> Result<Arc<NodeList>, ApiError> {
+    pub(super) async fn current_nodes(&self) -> Result<Arc<NodeList>, ClientError> {
         let mut known = self.node_list.lock().await;
         if let Some(list) = &*known
             && list.is_fresh()
@@ -141,7 +141,7 @@ impl Transfer {
         Ok(Arc::clone(known.insert(list)))
     }
 
-    async fn read_nodes(&self) -> Result<Arc<NodeList>, ApiError> {
+    async fn read_nodes(&self) -> Result<Arc<NodeList>, ClientError> {
         let records = self.api.nodes().items().try_collect().await?;
         let list = Arc::new(NodeList::new(records, self.files.zone.as_deref()));
         if let Some(proxied) = &self.files.proxied {

@@ -15,7 +15,6 @@ use zephyrfs_proto::coordinator::{FileAttributes, FileRecord, GetFileInfoRespons
 use zephyrfs_proto::rest::UploadChecks;
 
 pub use super::budget::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
-pub use super::error::DetailedError;
 use super::get::{ChunkOwner, Reader};
 pub use super::get::{IdCheck, Layout, VerifiedBytes};
 pub use super::names::unescape;
@@ -28,13 +27,11 @@ pub use super::rules::{
     Clash, MoveRules, NameRules, Placement, PolicyChange, PolicyComparison, is_encrypted,
 };
 use super::shortcuts::FirstChunk;
-pub use super::spool::{Spool, SpoolError};
+pub use super::spool::Spool;
 use super::suspects::Suspects;
 use super::transfer::Transfer;
 use crate::replicas::Replicas;
-use crate::{
-    Api, ApiError, ClientError, EncryptionKey, Endpoints, Files, NodeClient, Outcome, Token, TransferError,
-};
+use crate::{Api, ClientError, EncryptionKey, Endpoints, Files, NodeClient, Outcome, Token};
 
 /// Outlasts an election, and ends before callers usually give up.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -159,7 +156,7 @@ impl Caller {
         id: &str,
         attributes: Option<FileAttributes>,
         budget: &Budget,
-    ) -> Result<StreamWriter, TransferError> {
+    ) -> Result<StreamWriter, ClientError> {
         Box::pin(StreamWriter::for_proxy(&self.files, id, attributes, budget)).await
     }
 
@@ -173,7 +170,7 @@ impl Caller {
         ending: Ending,
         checks: UploadChecks,
         budget: &Budget,
-    ) -> Result<Option<Outcome>, DetailedError> {
+    ) -> Result<Option<Outcome>, ClientError> {
         Box::pin(
             self.files
                 .store_small_body(id, content, attributes, ending, checks, budget),
@@ -182,14 +179,14 @@ impl Caller {
     }
 
     /// Looks up a file, and prepares the next [read](Self::read) of its first chunk.
-    pub async fn look_up_to_read(&self, id: &str) -> Result<GetFileInfoResponse, ApiError> {
+    pub async fn look_up_to_read(&self, id: &str) -> Result<GetFileInfoResponse, ClientError> {
         let (found, first_chunk) = Transfer::new(&self.files).look_up_to_read(id).await?;
         *self.first_chunk.lock() = first_chunk;
         Ok(found)
     }
 
     /// Checks that a file can be read with the keys of the proxy.
-    pub fn layout(&self, record: FileRecord) -> Result<Layout, TransferError> {
+    pub fn layout(&self, record: FileRecord) -> Result<Layout, ClientError> {
         Layout::of(record, false, &self.files.keys)
     }
 

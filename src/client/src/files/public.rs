@@ -7,7 +7,7 @@ use zephyrfs_proto::coordinator::{ChunkOnNode, ChunkRecord, GetFileInfoResponse}
 use super::node_list::NodeList;
 use super::shortcuts::{FirstChunk, split_access};
 use super::transfer::Transfer;
-use crate::{ApiError, ClientError, NodeClient};
+use crate::{ClientError, NodeClient};
 
 impl Transfer {
     pub(super) fn is_public(&self) -> bool {
@@ -20,7 +20,7 @@ impl Transfer {
     pub(super) async fn look_up_public(
         &self,
         id: &str,
-    ) -> Result<(GetFileInfoResponse, FirstChunk), ApiError> {
+    ) -> Result<(GetFileInfoResponse, FirstChunk), ClientError> {
         let access = self.api.public_file(id, None).into_future();
         Ok(split_access(self.files.nodes.timing(access).await?))
     }
@@ -30,7 +30,7 @@ impl Transfer {
         &self,
         file_id: &str,
         chunk_id: &str,
-    ) -> Result<(Arc<NodeList>, ChunkRecord), ApiError> {
+    ) -> Result<(Arc<NodeList>, ChunkRecord), ClientError> {
         let access = self.api.public_file(file_id, Some(chunk_id)).await?;
         let record = access.file_info.and_then(|file| file.chunks.into_iter().next());
         let nodes = NodeList::new(access.nodes, self.files.zone.as_deref());

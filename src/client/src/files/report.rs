@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::TransferError;
+use crate::ClientError;
 
 /// What happened to a file or link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -56,7 +56,7 @@ pub struct Report {
     /// Files and links that did not fail, ordered by id.
     pub changes: Vec<Change>,
     /// Local paths or ids of those that did. The others were tried nevertheless.
-    pub failures: Vec<(String, TransferError)>,
+    pub failures: Vec<(String, ClientError)>,
     /// Things that the user should know, as sentences.
     pub notices: Vec<String>,
     /// Files whose id is the hash of their content, each with its local path.

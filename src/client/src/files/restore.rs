@@ -1,16 +1,16 @@
-//! Undeletes files by their latest versions. Without a history, as in older clusters, it also approximates a moment.
+//! Undeletes files by their latest versions. A moment is the job of [`history`](super::history).
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use zephyrfs_proto::coordinator::{FileSummary, RestoreFileRequest};
+use zephyrfs_proto::coordinator::RestoreFileRequest;
 
 use super::attributes::Kind;
 use super::folders::{Entry, REQUESTS, prefix_of};
 use super::history::restoration;
 use super::rules::Taken;
-use super::{Files, Moment, Outcome, Report, Transfer, TransferError};
+use super::{Files, Moment, Outcome, Report, Transfer};
 use crate::{ClientError, StatusCode};
 
 /// Options for restoring deleted and replaced files.
@@ -38,8 +38,8 @@ impl Files {
     /// folder, or with `since`, repeating the call does not undo it.
     ///
     /// # Errors
-    /// `NotFound` or `Client`. The report has the failures of single files.
-    pub async fn restore(&self, id: &str, options: &RestoreOptions) -> Result<Report, TransferError> {
+    /// `NotFound` or the error of a request. The report has the failures of single files.
+    pub async fn restore(&self, id: &str, options: &RestoreOptions) -> Result<Report, ClientError> {
         let transfer = &Transfer::new(self);
         let mut options = options.clone();
         let undo_since = options
@@ -53,14 +53,7 @@ impl Files {
         } else if let Some(moment) = undo_since
             && options.version.is_none()
         {
-            match transfer.roll_back(id, &moment, &options).await {
-                Err(error) if lacks_history(&error) => {}
-                report => return report,
-            }
-            if let Some(span) = options.within {
-                let start = SystemTime::now().checked_sub(span);
-                options.since = Some(start.unwrap_or(SystemTime::UNIX_EPOCH));
-            }
+            return transfer.roll_back(id, &moment, &options).await;
         }
         Self::undelete(transfer, id, &options).await
     }
@@ -69,7 +62,7 @@ impl Files {
         transfer: &Transfer,
         id: &str,
         options: &RestoreOptions,
-    ) -> Result<Report, TransferError> {
+    ) -> Result<Report, ClientError> {
         let mut versions = transfer.choose_versions(id, options).await?;
         let is_single = versions
             .first()
@@ -78,7 +71,7 @@ impl Files {
             .retain(|version| (version.entry.id == id && version.entry.kind != Kind::Folder) == is_single);
         versions.retain(|version| is_single || !version.is_moved);
         if versions.is_empty() {
-            return Err(TransferError::NotFound(format!(
+            return Err(ClientError::NotFound(format!(
                 "there is no such deleted version of a file or folder {id}"
             )));
         }
@@ -87,7 +80,7 @@ impl Files {
         let mut entries = transfer.api.entries(&root).items();
         while let Some(file) = entries.try_next().await? {
             let current = CurrentFile {
-                created_at: created_at(&file),
+                created_at: file.created_at_millis,
                 is_restored: file.is_restored,
             };
             existing.insert(file.file_id, current);
@@ -103,9 +96,7 @@ impl Files {
         let mut due = Vec::new();
         for version in versions {
             match existing.get(&version.entry.id) {
-                Some(current)
-                    if version.is_undone_by(*current, options) && (!is_single || options.since.is_some()) =>
-                {
+                Some(current) if !is_single && version.is_undone_by(*current) => {
                     results.push((version.entry, Ok(Outcome::Unchanged)));
                 }
                 Some(_) if !is_single && !options.overwrite => {
@@ -142,14 +133,6 @@ impl Files {
     }
 }
 
-/// Returns true if the coordinator or its data version is too old to keep a history.
-fn lacks_history(error: &TransferError) -> bool {
-    let TransferError::Client(error) = error else {
-        return false;
-    };
-    error.is_unknown_route() || error.status() == Some(StatusCode::CONFLICT)
-}
-
 /// The file that a restore would replace.
 #[derive(Clone, Copy)]
 struct CurrentFile {
@@ -163,50 +146,25 @@ struct DeletedVersion {
     token: String,
     /// In Unix milliseconds.
     created_at: i64,
-    /// In Unix seconds, like `since`.
-    deleted_at: i64,
     is_moved: bool,
     entry: Entry,
 }
 
 impl DeletedVersion {
-    /// Compares it with a version that has ended earlier. With `since`, the one that existed then is best, or else the oldest.
-    /// That need not be the first to end: it may have been restored, and replaced again.
-    fn is_better_than(&self, earlier: Option<&Self>, since: Option<i64>) -> bool {
-        since.is_none_or(|since| {
-            self.deleted_at >= since
-                && earlier.is_none_or(|earlier| {
-                    earlier.created_at / 1_000 >= since && self.created_at < earlier.created_at
-                })
-        })
-    }
-
     /// Returns true if the current file is the result of an earlier restore, and this version is no better. Only a restore makes a
-    /// file older than its versions. A time may reach further back than that restore did.
-    const fn is_undone_by(&self, current: CurrentFile, options: &RestoreOptions) -> bool {
-        current.created_at < self.created_at || current.is_restored && options.since.is_none()
+    /// file older than its versions.
+    const fn is_undone_by(&self, current: CurrentFile) -> bool {
+        current.created_at < self.created_at || current.is_restored
     }
-}
-
-/// Returns the time of creation in Unix milliseconds. Older coordinators tell only seconds.
-fn created_at(file: &FileSummary) -> i64 {
-    file.created_at_millis.max(file.created_at.saturating_mul(1_000))
 }
 
 impl Transfer {
-    /// Returns one version of each entry with this id or below it. Where they clash, the first one is meant.
+    /// Returns the latest version of each entry with this id or below it. Where they clash, the first one is meant.
     async fn choose_versions(
         &self,
         id: &str,
         options: &RestoreOptions,
     ) -> Result<Vec<DeletedVersion>, ClientError> {
-        let since = options.since.map(|since| {
-            since
-                .duration_since(SystemTime::UNIX_EPOCH)
-                .unwrap_or_default()
-                .as_secs()
-        });
-        let since = since.map(u64::cast_signed);
         let mut chosen = BTreeMap::<String, DeletedVersion>::new();
         let prefix = prefix_of(id);
         // Without a named version, the previous content is meant, and not the previous attributes.
@@ -220,23 +178,20 @@ impl Transfer {
             let version = DeletedVersion {
                 token: deleted.version,
                 is_moved: deleted.is_moved,
-                created_at: created_at(&file),
-                deleted_at: deleted.deleted_at,
+                created_at: file.created_at_millis,
                 entry: Entry::of(file),
             };
             let is_meant = match &options.version {
                 Some(wanted) => version.entry.id == id && version.token == *wanted,
                 None => version.entry.id == id || version.entry.id.starts_with(&prefix),
             };
-            if is_meant && version.is_better_than(chosen.get(&version.entry.id), since) {
+            if is_meant {
                 chosen.insert(version.entry.id.clone(), version);
             }
         }
         let mut versions: Vec<DeletedVersion> = chosen.into_values().collect();
         versions.sort_by(|one, other| one.token.cmp(&other.token));
-        if since.is_none() {
-            versions.reverse();
-        }
+        versions.reverse();
         Ok(versions)
     }
 

@@ -1,24 +1,12 @@
-//! Requests that do the work of several others. Each has a long way around it, which older coordinators need.
+//! Requests that do the work of several others. If one is refused, the separate requests find the reason.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use parking_lot::Mutex;
-use tokio::time::Instant;
 use zephyrfs_proto::coordinator::GetFileInfoResponse;
 use zephyrfs_proto::rest::{ChunkTickets, FileAccess, NodeRecord};
 use zephyrfs_tls::ChunkOperation;
 
 use super::transfer::Transfer;
 use crate::api::ApiCall;
-use crate::{ApiError, ClientError, StatusCode};
-
-/// Time for which a client takes the long way after a replica has not known a shortcut.
-const PAUSE: Duration = Duration::from_secs(30);
-
-/// The last time that a replica has not known a shortcut. Clones share it.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Shortcuts(Arc<Mutex<Option<Instant>>>);
+use crate::{ClientError, StatusCode};
 
 /// The nodes and the tickets that have come with the lookup of a file. They belong to its caller.
 #[derive(Debug, Default)]
@@ -29,17 +17,9 @@ pub(super) struct FirstChunk {
 
 impl Transfer {
     /// Returns `None` if the caller must take the long way. That also explains a refusal in the usual words.
-    pub(super) async fn try_shortcut<T>(&self, call: ApiCall<'_, T>) -> Result<Option<T>, ApiError> {
-        let Shortcuts(unknown_at) = &self.files.shortcuts;
-        if unknown_at.lock().is_some_and(|at| at.elapsed() < PAUSE) {
-            return Ok(None);
-        }
+    pub(super) async fn try_shortcut<T>(&self, call: ApiCall<'_, T>) -> Result<Option<T>, ClientError> {
         match self.files.nodes.timing(call.into_future()).await {
             Ok(response) => Ok(Some(response)),
-            Err(error) if error.is_unknown_route() => {
-                *unknown_at.lock() = Some(Instant::now());
-                Ok(None)
-            }
             Err(error) if would_recur(&error) => Err(error),
             Err(error) => {
                 tracing::debug!(%error, "A combined request was refused; making the separate ones");
@@ -52,7 +32,7 @@ impl Transfer {
     pub(super) async fn look_up_to_read(
         &self,
         id: &str,
-    ) -> Result<(GetFileInfoResponse, FirstChunk), ApiError> {
+    ) -> Result<(GetFileInfoResponse, FirstChunk), ClientError> {
         if self.is_public() {
             return self.look_up_public(id).await;
         }
@@ -83,8 +63,8 @@ pub(super) fn split_access(access: FileAccess) -> (GetFileInfoResponse, FirstChu
 }
 
 /// Returns true if the long way would end with the same error.
-fn would_recur(error: &ApiError) -> bool {
-    match error.client_error() {
+fn would_recur(error: &ClientError) -> bool {
+    match error {
         ClientError::Rejected { status, .. } => matches!(
             *status,
             StatusCode::UNAUTHORIZED | StatusCode::NOT_FOUND | StatusCode::TOO_MANY_REQUESTS

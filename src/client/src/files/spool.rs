@@ -18,7 +18,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use zephyrfs_runtime::panics::blocking;
 
 use super::budget::{Budget, SPOOL_UNIT};
-use super::{DetailedError, TransferError};
+use crate::{ClientError, SpoolError};
 
 /// The file consists of frames. Each has one unit of content, followed by its authentication tag.
 const FRAME_CONTENT: usize = SPOOL_UNIT as usize;
@@ -26,26 +26,6 @@ const FRAME_ON_DISK: usize = FRAME_CONTENT + 16;
 
 /// Bytes by which a buffer that a spool takes over may exceed a block.
 const MAX_SPARE: usize = 1 << 10;
-
-/// A spool cannot take or return content.
-#[derive(Debug, thiserror::Error)]
-pub enum SpoolError {
-    /// The budget has no disk space left.
-    #[error("the space for temporary files is used up")]
-    Full,
-    /// The temporary file cannot be used.
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
-
-impl From<SpoolError> for io::Error {
-    fn from(error: SpoolError) -> Self {
-        match error {
-            SpoolError::Full => Self::new(io::ErrorKind::StorageFull, error),
-            SpoolError::Io(error) => error,
-        }
-    }
-}
 
 /// A sequence of bytes that is written once and then read. After an error, its content is incomplete.
 pub struct Spool {
@@ -127,7 +107,7 @@ impl Spool {
     ///
     /// # Errors
     /// `Spool`.
-    pub async fn push(&mut self, mut bytes: &[u8]) -> Result<(), DetailedError> {
+    pub async fn push(&mut self, mut bytes: &[u8]) -> Result<(), ClientError> {
         while !bytes.is_empty() {
             self.make_room().await?;
             bytes = self.fill_tail(bytes);
@@ -164,14 +144,14 @@ impl Spool {
         &mut self,
         input: impl AsyncRead + Unpin,
         limit: u64,
-    ) -> Result<usize, DetailedError> {
+    ) -> Result<usize, ClientError> {
         self.make_room().await?;
         let room = self.reserve_tail();
         let read = input.take(limit.min(room as u64)).read_buf(&mut self.tail).await;
-        Ok(read.map_err(|error| TransferError::io("read the input", error))?)
+        read.map_err(|error| ClientError::io("read the input", error))
     }
 
-    async fn make_room(&mut self) -> Result<(), DetailedError> {
+    async fn make_room(&mut self) -> Result<(), ClientError> {
         if let Some(write) = self.close_full_block()? {
             blocking(move || write.run()).await??;
         }
@@ -277,7 +257,7 @@ impl Spool {
     }
 
     /// Removes the first block, and returns its memory to the budget.
-    async fn pop(&mut self) -> Result<Option<Vec<u8>>, DetailedError> {
+    async fn pop(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
         match self.blocks.pop_front() {
             Some(Block::Memory { content, .. }) => Ok(Some(content)),
             Some(Block::Disk(block)) => {
@@ -293,7 +273,7 @@ impl Spool {
     ///
     /// # Errors
     /// `Spool`.
-    pub async fn into_bytes(mut self) -> Result<Bytes, DetailedError> {
+    pub async fn into_bytes(mut self) -> Result<Bytes, ClientError> {
         if self.blocks.is_empty() {
             return Ok(self.tail.into());
         }
@@ -305,7 +285,7 @@ impl Spool {
     }
 
     /// Yields the content block by block.
-    pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, DetailedError>> + Send + 'static {
+    pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, ClientError>> + Send + 'static {
         stream::try_unfold(self, |mut spool| async move {
             let block = spool.pop().await?;
             Ok(block.map(|block| (Bytes::from(block), spool)))
@@ -422,7 +402,7 @@ mod tests {
 
     use futures::TryStreamExt as _;
 
-    use super::{Budget, DetailedError, SPOOL_UNIT, Spool, SpoolError};
+    use super::{Budget, ClientError, SPOOL_UNIT, Spool, SpoolError};
     use crate::files::budget::BudgetSizes;
 
     const UNIT: usize = SPOOL_UNIT as usize;
@@ -484,7 +464,7 @@ mod tests {
         assert_eq!(budget.on_disk(), 2 * SPOOL_UNIT);
 
         let refused = Spool::new(&budget, u64::MAX).push(&content).await;
-        assert!(matches!(refused, Err(DetailedError::Spool(SpoolError::Full))));
+        assert!(matches!(refused, Err(ClientError::Spool(SpoolError::Full))));
 
         drop(first);
         Spool::new(&budget, u64::MAX).push(&content).await.unwrap();
@@ -501,7 +481,7 @@ mod tests {
 
         file.write_all_at(&[stored[0] ^ 1], 0).unwrap();
         let read = spool.into_bytes().await;
-        assert!(matches!(read, Err(DetailedError::Spool(SpoolError::Io(_)))));
+        assert!(matches!(read, Err(ClientError::Spool(SpoolError::Io(_)))));
     }
 
     #[tokio::test]

@@ -207,10 +207,8 @@ impl Transfer {
             chunks,
             ..IssueTicketsRequest::default()
         };
-        // An older coordinator has no such route.
-        let issuing = Box::pin(self.api.issue_tickets(&body).optional());
+        let issuing = self.api.issue_tickets(&body).into_future();
         let issued = self.files.nodes.timing(issuing).await?;
-        let issued = issued.unwrap_or_default();
         (0..issued.tickets.len())
             .map(|at| self.files.nodes.with_issued(&issued, at))
             .collect()

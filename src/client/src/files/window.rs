@@ -7,7 +7,7 @@ use tokio::sync::{Mutex, MutexGuard, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use zephyrfs_runtime::files::descriptor_limit;
 
-use super::TransferError;
+use crate::ClientError;
 
 /// Limits of [`Window::width`]. Small files share their syncs only if many are in transit.
 const MIN_WIDTH: usize = 4;
@@ -63,11 +63,11 @@ impl Window {
     }
 
     /// Waits until a further chunk may be worked on.
-    pub(super) async fn slot(&self) -> Result<SemaphorePermit<'_>, TransferError> {
+    pub(super) async fn slot(&self) -> Result<SemaphorePermit<'_>, ClientError> {
         self.chunks
             .acquire()
             .await
-            .map_err(|_closed| TransferError::Aborted)
+            .map_err(|_closed| ClientError::Aborted)
     }
 
     /// Waits until a chunk may be read from its shards. That happens in memory, whatever its size.
@@ -80,13 +80,13 @@ impl Window {
     }
 
     /// Waits until the content of a chunk may be transferred.
-    pub(super) async fn share(&self, size: u64) -> Result<Share<'_>, TransferError> {
+    pub(super) async fn share(&self, size: u64) -> Result<Share<'_>, ClientError> {
         let wanted = u32::try_from(size).unwrap_or(IN_MEMORY).min(IN_MEMORY);
         let take = async |bytes| {
             self.bytes
                 .acquire_many(bytes)
                 .await
-                .map_err(|_closed| TransferError::Aborted)
+                .map_err(|_closed| ClientError::Aborted)
         };
         loop {
             // A chunk that is larger than the window travels alone.

@@ -101,7 +101,7 @@ impl Download {
         let Some(received) = self.watch.run(self.response.chunk()).await else {
             return Err(NodeError::stalled(&self.address, self.watch.timeout));
         };
-        let part = received.map_err(|error| NodeError::unreachable(&self.address, &error.into()))?;
+        let part = received.map_err(|error| NodeError::of_transport(&self.address, &error.into()))?;
         let length = part.as_ref().map_or(0, Bytes::len);
         self.watch.advance(length as u64);
         self.idle_since = Instant::now();

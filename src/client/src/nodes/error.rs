@@ -3,33 +3,33 @@
 use std::time::{Duration, SystemTime};
 
 use reqwest::StatusCode;
+use reqwest::header::{HeaderMap, RETRY_AFTER};
 use zephyrfs_coding::Shard;
 
-use crate::shards::ONLY_SHARD;
-use crate::transport::TransportError;
-
-/// Start of the reason of a stall.
-const STALLED: &str = "no progress";
-
-/// Precedes the seconds of `Retry-After` at the end of a reason.
-const RETRY_AFTER: &str = "; Retry-After: ";
+use crate::shards::SHARD;
+use crate::transport::{Fault, TransportError};
 
 /// Longer values of `Retry-After` count as this.
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(24);
 
-/// Failure of a request to a storage node.
+/// Failure of a request to one storage node. A transfer continues with other nodes.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum NodeError {
     /// The node did not answer, or the connection broke.
     #[error("{address}: {reason}")]
+    #[non_exhaustive]
     Unreachable {
         /// Address of the node.
         address: String,
         /// The reason.
         reason: String,
+        /// The kind of that reason.
+        obstacle: Obstacle,
     },
     /// The node refused the request.
-    #[error("{address}: {}: {reason}", describe_status(*status))]
+    #[error("{address}: {}: {reason}{}", describe_status(*status), describe_wait(*retry_after))]
+    #[non_exhaustive]
     Refused {
         /// Address of the node.
         address: String,
@@ -37,14 +37,22 @@ pub enum NodeError {
         status: StatusCode,
         /// Its explanation.
         reason: String,
+        /// The time for which the node wants no further request.
+        retry_after: Option<Duration>,
+        /// The shard that the node has instead of what was asked for.
+        only_shard: Option<Shard>,
     },
 }
 
+/// The reason why a node is unreachable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum NodeErrorKind {
-    Refused,
-    Stalled,
+#[non_exhaustive]
+pub enum Obstacle {
+    /// The request made no progress.
+    Stall,
+    /// Either side refused the other's certificate.
     Certificate,
+    /// There is no connection, or it broke.
     Connection,
 }
 
@@ -58,6 +66,11 @@ fn describe_status(status: StatusCode) -> String {
     }
 }
 
+fn describe_wait(wait: Option<Duration>) -> String {
+    wait.map(|wait| format!("; Retry-After: {}", wait.as_secs()))
+        .unwrap_or_default()
+}
+
 impl NodeError {
     /// Returns true if the node has refused because its month's traffic is used up.
     pub(crate) fn is_out_of_traffic(&self) -> bool {
@@ -65,30 +78,51 @@ impl NodeError {
             .is_some_and(|status| status == BANDWIDTH_LIMIT_EXCEEDED)
     }
 
-    pub(super) fn unreachable(address: &str, error: &TransportError) -> Self {
+    /// Creates the error for a node that cannot be asked.
+    pub fn unreachable(address: &str, reason: String) -> Self {
+        Self::Unreachable {
+            address: address.to_owned(),
+            reason,
+            obstacle: Obstacle::Connection,
+        }
+    }
+
+    /// Creates a refusal.
+    pub fn refused(address: &str, status: StatusCode, reason: &str) -> Self {
+        Self::of_response(address, status, reason, &HeaderMap::new())
+    }
+
+    pub(super) fn of_transport(address: &str, error: &TransportError) -> Self {
+        let obstacle = match error.fault() {
+            Some(Fault::Certificate | Fault::CertificateExpired | Fault::CertificateRevoked) => {
+                Obstacle::Certificate
+            }
+            Some(Fault::NotHttp1) | None => Obstacle::Connection,
+        };
         Self::Unreachable {
             address: address.to_owned(),
             reason: error.to_string(),
+            obstacle,
         }
     }
 
     pub(super) fn stalled(address: &str, timeout: Duration) -> Self {
         Self::Unreachable {
             address: address.to_owned(),
-            reason: format!("{STALLED} for {}", humantime::format_duration(timeout)),
+            reason: format!("no progress for {}", humantime::format_duration(timeout)),
+            obstacle: Obstacle::Stall,
         }
     }
 
-    /// `retry_after` is the value of that header. The variant has no field for it, so it becomes part of the reason.
-    pub(super) fn refused(address: &str, status: StatusCode, text: &str, retry_after: Option<&str>) -> Self {
-        let mut reason = text.trim().replace(char::is_control, " ");
-        if let Some(seconds) = retry_after.and_then(seconds_to_wait) {
-            reason = format!("{reason}{RETRY_AFTER}{seconds}");
-        }
+    pub(crate) fn of_response(address: &str, status: StatusCode, text: &str, headers: &HeaderMap) -> Self {
+        let header = |name: &str| headers.get(name)?.to_str().ok();
+        let seconds = header(RETRY_AFTER.as_str()).and_then(seconds_to_wait);
         Self::Refused {
             address: address.to_owned(),
             status,
-            reason,
+            reason: text.trim().replace(char::is_control, " "),
+            retry_after: seconds.map(|seconds| Duration::from_secs(seconds).min(MAX_RETRY_AFTER)),
+            only_shard: header(SHARD).and_then(|shard| shard.parse().ok()),
         }
     }
 
@@ -109,50 +143,42 @@ impl NodeError {
     }
 
     /// Returns the shard that the node has instead of the whole chunk, if it says so.
-    pub(crate) fn only_shard(&self) -> Option<Shard> {
-        let Self::Refused { reason, .. } = self else {
-            return None;
-        };
-        reason.rsplit_once(ONLY_SHARD)?.1.parse().ok()
+    pub(crate) const fn only_shard(&self) -> Option<Shard> {
+        match self {
+            Self::Refused { only_shard, .. } => *only_shard,
+            Self::Unreachable { .. } => None,
+        }
     }
 
     /// Returns the time for which the node wants no further request.
-    pub(crate) fn retry_after(&self) -> Option<Duration> {
-        let Self::Refused { reason, .. } = self else {
-            return None;
-        };
-        let (_, seconds) = reason.rsplit_once(RETRY_AFTER)?;
-        Some(Duration::from_secs(seconds.parse().ok()?).min(MAX_RETRY_AFTER))
-    }
-
-    /// The released variants cannot get a field for the kind. So this is the one function that reads it from the reason, which
-    /// this crate or its TLS library has written.
-    fn kind(&self) -> NodeErrorKind {
-        let Self::Unreachable { reason, .. } = self else {
-            return NodeErrorKind::Refused;
-        };
-        if reason.starts_with(STALLED) {
-            NodeErrorKind::Stalled
-        } else if reason.contains("certificate") || reason.contains("fatal alert") {
-            NodeErrorKind::Certificate
-        } else {
-            NodeErrorKind::Connection
+    pub(crate) const fn retry_after(&self) -> Option<Duration> {
+        match self {
+            Self::Refused { retry_after, .. } => *retry_after,
+            Self::Unreachable { .. } => None,
         }
     }
 
     /// Returns the name of the failure in `Verification.causes`.
-    pub fn cause_name(&self) -> &'static str {
-        match self.kind() {
-            NodeErrorKind::Refused => "refused",
-            NodeErrorKind::Stalled => "timeout",
-            NodeErrorKind::Certificate => "certificate",
-            NodeErrorKind::Connection => "connection",
+    pub const fn cause_name(&self) -> &'static str {
+        let Self::Unreachable { obstacle, .. } = self else {
+            return "refused";
+        };
+        match obstacle {
+            Obstacle::Stall => "timeout",
+            Obstacle::Certificate => "certificate",
+            Obstacle::Connection => "connection",
         }
     }
 
     /// Returns true if the request ended with a timeout.
-    pub(crate) fn is_stall(&self) -> bool {
-        self.kind() == NodeErrorKind::Stalled
+    pub(crate) const fn is_stall(&self) -> bool {
+        matches!(
+            self,
+            Self::Unreachable {
+                obstacle: Obstacle::Stall,
+                ..
+            }
+        )
     }
 
     /// Returns the status with which the node refused the request.
@@ -178,12 +204,27 @@ fn seconds_to_wait(header: &str) -> Option<u64> {
 mod tests {
     use std::time::{Duration, SystemTime};
 
-    use super::{NodeError, StatusCode};
+    use super::{HeaderMap, NodeError, RETRY_AFTER, SHARD, StatusCode};
+
+    #[test]
+    fn shard_and_pause_come_from_headers_and_not_from_the_text() {
+        let text = "busy; Retry-After: 9; this node has only shard 4-1";
+        let worded = NodeError::refused("node", StatusCode::NOT_FOUND, text);
+        assert_eq!((worded.only_shard(), worded.retry_after()), (None, None));
+        let mut headers = HeaderMap::new();
+        headers.insert(SHARD, "4-1".parse().unwrap());
+        let named = NodeError::of_response("node", StatusCode::NOT_FOUND, "", &headers);
+        assert_eq!(named.only_shard().unwrap().to_string(), "4-1");
+    }
 
     #[test]
     fn retry_after_is_read_as_seconds_or_as_a_date() {
-        let seconds = |header| {
-            let error = NodeError::refused("node", StatusCode::SERVICE_UNAVAILABLE, "busy\n", header);
+        let seconds = |header: Option<&str>| {
+            let headers: HeaderMap = header
+                .map(|value| (RETRY_AFTER, value.parse().unwrap()))
+                .into_iter()
+                .collect();
+            let error = NodeError::of_response("node", StatusCode::SERVICE_UNAVAILABLE, "busy\n", &headers);
             error.retry_after().map(|wait| wait.as_secs())
         };
         assert_eq!(seconds(Some("7")), Some(7));

@@ -15,7 +15,7 @@ use zephyrfs_runtime::interfaces::Interfaces;
 use zephyrfs_tls::Dialed;
 
 use super::{NodeClient, NodeError, RECEIVED_BYTES};
-use crate::TransferError;
+use crate::ClientError;
 
 /// Header of a `PUT` with the ids of the nodes that should get the chunk next. The response repeats it if the node tries that.
 pub const FORWARD_TO: &str = "forward-to";
@@ -49,14 +49,14 @@ pub enum Forwarding {
 }
 
 impl FromStr for Forwarding {
-    type Err = TransferError;
+    type Err = ClientError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text {
             "auto" => Ok(Self::Auto),
             "always" => Ok(Self::Always),
             "never" => Ok(Self::Never),
-            _ => Err(TransferError::Invalid("use auto, always or never".to_owned())),
+            _ => Err(ClientError::Invalid("use auto, always or never".to_owned())),
         }
     }
 }
@@ -122,7 +122,7 @@ impl NodeClient {
         // The upload follows on the same connection.
         request.is_large = true;
         let sent = Box::pin(request.send()).await;
-        let mut response = sent.map_err(|error| NodeError::unreachable(address, &error))?;
+        let mut response = sent.map_err(|error| NodeError::of_transport(address, &error))?;
         let dialed = response.extensions().get::<Dialed>();
         let dialed = dialed.and_then(|Dialed(address)| address.parse::<SocketAddr>().ok());
         let peer = response.remote_addr().or(dialed);
@@ -136,7 +136,7 @@ impl NodeClient {
             match response.chunk().await {
                 Ok(Some(part)) => echoed += part.len(),
                 Ok(None) => break,
-                Err(error) => return Err(NodeError::unreachable(address, &error.into())),
+                Err(error) => return Err(NodeError::of_transport(address, &error.into())),
             }
         }
         Ok(Probe {
@@ -164,7 +164,7 @@ impl NodeClient {
                 let expected = due(Instant::now());
                 let asking = Box::pin(self.request(Method::HEAD, address, chunk)?.send());
                 if let Ok(answer) = timeout(POLL_TIMEOUT, asking).await {
-                    let response = answer.map_err(|error| NodeError::unreachable(address, &error))?;
+                    let response = answer.map_err(|error| NodeError::of_transport(address, &error))?;
                     if response.status().is_success() {
                         return Ok(true);
                     }

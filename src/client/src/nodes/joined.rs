@@ -45,7 +45,6 @@ impl JoinedNodes {
             self.roots.clone_from(&issued.node_ca);
             self.by_name.clear();
         }
-        // An older coordinator lists none.
         let listed = issued.joined_nodes.iter().find(|node| node.server_name == name);
         let listed = listed.cloned().unwrap_or_default();
         if let Some((dialer, pools)) = self.by_name.get(name)

@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, RANGE, RETRY_AFTER};
+use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, RANGE};
 use reqwest::{Body, Method, Response, StatusCode};
 use tokio::time::{Instant, sleep, timeout};
 use zephyrfs_proto::batch;
@@ -31,7 +31,7 @@ use crate::stall::{Stalls, Watch};
 use crate::transport::{Http, Transport};
 pub(crate) use download::ChunkPart;
 pub use download::Download;
-pub use error::NodeError;
+pub use error::{NodeError, Obstacle};
 use forwarding::{FORWARD_TO, OpenForwarding, Stored, list_nodes};
 use joined::JoinedNodes;
 use pools::Pools;
@@ -312,7 +312,7 @@ impl NodeClient {
             .run(Box::pin(request.send()))
             .await
             .ok_or_else(|| NodeError::stalled(address, watch.timeout))?;
-        let response = response.map_err(|error| NodeError::unreachable(address, &error))?;
+        let response = response.map_err(|error| NodeError::of_transport(address, &error))?;
         watch.step();
         self.accept(address, response).await
     }
@@ -332,10 +332,8 @@ impl NodeClient {
         };
         // The status says enough.
         let _incomplete = timeout(self.timeout, reading).await;
-        let retry_after = response.headers().get(RETRY_AFTER);
-        let retry_after = retry_after.and_then(|value| value.to_str().ok());
         let text = String::from_utf8_lossy(&text);
-        Err(NodeError::refused(address, status, &text, retry_after))
+        Err(NodeError::of_response(address, status, &text, response.headers()))
     }
 
     /// Stores a chunk on a node. Once this succeeds, the chunk is on its disk and the coordinator knows it.

@@ -39,9 +39,8 @@ impl NodeClient {
         let scheme = if address.contains("://") { "" } else { "http://" };
         let base = Url::parse(&format!("{scheme}{address}")).ok();
         let base = base.filter(|url| matches!(url.scheme(), "http" | "https") && ends_in_folder(address));
-        let mut url = base.ok_or_else(|| NodeError::Unreachable {
-            address: address.to_owned(),
-            reason: "this is not a storage node address".to_owned(),
+        let mut url = base.ok_or_else(|| {
+            NodeError::unreachable(address, "this is not a storage node address".to_owned())
         })?;
         let is_encrypted = url.scheme() == "https";
         let has_path = url.path() != "/";

@@ -48,13 +48,12 @@ impl NodeClient {
         };
         let watch = self.watch(address, shard.length(size));
         let response = self.send(address, request, &watch).await?;
-        // An older node, or a proxy, ignores the header.
+        // A node without shards, or a proxy, ignores the header.
         if !response.headers().contains_key(SHARD) {
             return Err(NodeError::refused(
                 address,
                 StatusCode::NOT_IMPLEMENTED,
                 "it does not send shards",
-                None,
             ));
         }
         Ok(Download::new(address, response, watch, &ChunkPart::Whole))

@@ -42,7 +42,7 @@ pub(crate) enum AppError {
     Backup(#[from] zephyrfs_service::backups::BackupError),
     /// The key for backups on nodes cannot be read.
     #[error("backup.recovery_key_file: {0}")]
-    RecoveryKey(zephyrfs_client::TransferError),
+    RecoveryKey(zephyrfs_client::ClientError),
     /// The provider of tokens cannot be used.
     #[error(transparent)]
     Provider(#[from] zephyrfs_api::auth::ProviderError),

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use rand::RngExt as _;
+use zephyrfs_client::failover::pause_after;
 
-/// Upper limit of the backoff before the first retry. It doubles with each further retry.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
-/// Upper limit of any backoff.
+/// Upper limit of any backoff. It is longer than that of a real node, because one process retries for thousands.
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
 
 /// One attempt of a call.
@@ -41,20 +40,21 @@ impl Attempt {
     /// together.
     #[must_use]
     pub fn backoff(self) -> Duration {
-        let doubled = INITIAL_BACKOFF.saturating_mul(1_u32.checked_shl(self.retries).unwrap_or(u32::MAX));
-        let longest = doubled.min(MAX_BACKOFF);
+        let longest = pause_after(self.retries, MAX_BACKOFF);
         rand::rng().random_range(longest / 10..=longest)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Attempt, INITIAL_BACKOFF, MAX_BACKOFF};
+    use zephyrfs_client::failover::FIRST_PAUSE;
+
+    use super::{Attempt, MAX_BACKOFF};
 
     #[test]
     fn backoff_grows_up_to_a_limit() {
         let first = Attempt { turn: 3, retries: 0 };
-        assert!(first.backoff() <= INITIAL_BACKOFF);
+        assert!(first.backoff() <= FIRST_PAUSE);
         let mut attempt = first;
         for _ in 0..100 {
             attempt = attempt.next();

@@ -1,13 +1,14 @@
 //! HTTP/2 connections, shared by all nodes and clients and distributed evenly over the endpoints.
 //!
-//! Connections are opened at first use and reopened after they break.
+//! Connections are opened at first use and replaced as the SDK's failover policy demands.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Status};
+use zephyrfs_client::failover::{Connection, Lease, Setback};
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_tls::{Connector, CredentialArgs, Credentials, TlsError, Token};
 
@@ -29,7 +30,21 @@ pub struct Connections {
 #[derive(Debug)]
 struct Group {
     endpoint: EndpointUri,
-    clients: Vec<CoordinatorServiceClient<Channel>>,
+    /// `None` without TLS.
+    connector: Option<Connector>,
+    connections: Vec<Connection<GrpcClient>>,
+}
+
+pub(super) type GrpcClient = CoordinatorServiceClient<Channel>;
+
+impl Group {
+    fn connect(&self) -> GrpcClient {
+        let endpoint = Endpoint::from(self.endpoint.uri()).connect_timeout(CONNECT_TIMEOUT);
+        GrpcClient::new(match &self.connector {
+            Some(connector) => endpoint.connect_with_connector_lazy(connector.clone()),
+            None => endpoint.connect_lazy(),
+        })
+    }
 }
 
 /// The connections cannot be created.
@@ -44,7 +59,7 @@ pub enum ConnectionsError {
 }
 
 impl Connections {
-    /// Creates `count` connections, and at least one per endpoint. Must be called within a tokio runtime.
+    /// Creates `count` connections, and at least one per endpoint.
     ///
     /// # Errors
     /// Fails if `endpoints` is empty, or the credentials cannot be used.
@@ -66,17 +81,13 @@ impl Connections {
             .iter()
             .map(|endpoint| Group {
                 endpoint: endpoint.clone(),
-                clients: vec![],
+                connector: connector.clone().filter(|_| endpoint.is_encrypted()),
+                connections: vec![],
             })
             .collect();
         for number in 0..count.max(endpoints.len()) {
             let group = &mut groups[number % endpoints.len()];
-            let endpoint = Endpoint::from(group.endpoint.uri()).connect_timeout(CONNECT_TIMEOUT);
-            let channel = match connector.clone().filter(|_| group.endpoint.is_encrypted()) {
-                Some(connector) => endpoint.connect_with_connector_lazy(connector),
-                None => endpoint.connect_lazy(),
-            };
-            group.clients.push(CoordinatorServiceClient::new(channel));
+            group.connections.push(Connection::default());
         }
         Ok(Connections {
             groups,
@@ -101,11 +112,18 @@ impl Connections {
 
     /// Returns the connection for an attempt. Calls rotate over the endpoints first, then over the connections of each;
     /// a retry uses the next endpoint.
-    pub(super) fn client(&self, attempt: Attempt) -> (&EndpointUri, CoordinatorServiceClient<Channel>) {
+    pub(super) fn client(&self, attempt: Attempt) -> (&EndpointUri, Lease<GrpcClient>) {
         let endpoints = self.groups.len();
         let group = &self.groups[attempt.turn.wrapping_add(attempt.retries as usize) % endpoints];
-        let client = &group.clients[attempt.turn / endpoints % group.clients.len()];
-        (&group.endpoint, client.clone())
+        let connection = &group.connections[attempt.turn / endpoints % group.connections.len()];
+        (&group.endpoint, connection.lease(|| group.connect()))
+    }
+}
+
+/// Drops a connection if the failure of a call on it calls for that.
+pub(super) fn report(connection: &Lease<GrpcClient>, failure: &Status) {
+    if let Some(setback) = Setback::of_status(failure) {
+        connection.report(setback);
     }
 }
 
@@ -148,7 +166,12 @@ mod tests {
     #[tokio::test]
     async fn connections_are_distributed_evenly_over_endpoints() {
         let connections = Connections::new(&endpoints(2), 8, &CredentialArgs::default()).unwrap();
-        assert!(connections.groups.iter().all(|group| group.clients.len() == 4));
+        assert!(
+            connections
+                .groups
+                .iter()
+                .all(|group| group.connections.len() == 4)
+        );
         let without = Connections::new(&[], 4, &CredentialArgs::default());
         assert!(matches!(without, Err(ConnectionsError::NoEndpoint)));
     }

@@ -3,6 +3,7 @@
 use std::error::Error as _;
 
 use tonic::{Code, Status, TimeoutExpired};
+use zephyrfs_client::failover::Setback;
 
 use crate::client::endpoint::EndpointUri;
 use crate::measure::errors::ErrorKind;
@@ -67,12 +68,8 @@ impl CallError {
 
     pub(super) fn failed(operation: Operation, endpoint: &EndpointUri, status: &Status) -> Self {
         let kind = kind(status);
-        // Retryable outcomes of the contract: the request had no effect (UNAVAILABLE), or its outcome is unknown
-        // (deadline exceeded, connection broken). Retrying in the second case is safe as well, because writes carry an
-        // idempotency key or have the same effect when repeated.
-        let retryable = kind == ErrorKind::CONNECTION
-            || kind == ErrorKind::of_code(Code::Unavailable)
-            || kind == ErrorKind::of_code(Code::DeadlineExceeded);
+        // A retry after an unknown outcome is safe too, because writes carry an idempotency key or have the same effect when repeated.
+        let retryable = Setback::of_status(status).is_some();
         let message = describe(status);
         CallError::Failed {
             operation,
@@ -160,15 +157,10 @@ mod tests {
 
     #[test]
     fn only_temporary_errors_are_retryable() {
-        for code in [Code::Unavailable, Code::DeadlineExceeded] {
+        for code in [Code::Unavailable, Code::DeadlineExceeded, Code::Unknown] {
             assert!(failed(&Status::new(code, "later")).is_retryable(), "{code:?}");
         }
-        for code in [
-            Code::InvalidArgument,
-            Code::ResourceExhausted,
-            Code::Internal,
-            Code::Unknown,
-        ] {
+        for code in [Code::InvalidArgument, Code::ResourceExhausted, Code::Internal] {
             assert!(!failed(&Status::new(code, "no")).is_retryable(), "{code:?}");
         }
         assert!(!CallError::refused(Operation::RegisterFile, "full").is_retryable());

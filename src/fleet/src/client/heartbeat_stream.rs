@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use futures::stream::unfold;
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Status, Streaming};
+use zephyrfs_client::failover::Lease;
 use zephyrfs_proto::coordinator::heartbeat_result::Outcome;
 use zephyrfs_proto::coordinator::{
     HeartbeatResult, HeartbeatWindow, HeartbeatWindowAck, NodeHeartbeatRequest,
@@ -14,6 +15,7 @@ use zephyrfs_proto::coordinator::{
 
 use crate::client::Coordinator;
 use crate::client::attempt::Attempt;
+use crate::client::connections::{GrpcClient, report};
 use crate::client::endpoint::EndpointUri;
 use crate::client::error::CallError;
 use crate::measure::recorder::Recorder;
@@ -34,6 +36,7 @@ pub struct HeartbeatStream {
     windows: mpsc::Sender<HeartbeatWindow>,
     acks: Streaming<HeartbeatWindowAck>,
     endpoint: EndpointUri,
+    connection: Lease<GrpcClient>,
     timeout: Duration,
     recorder: Arc<Recorder>,
     /// Send times of the unacknowledged windows.
@@ -47,7 +50,8 @@ impl Coordinator {
     /// # Errors
     /// Fails if the coordinator does not accept the stream in time.
     pub async fn open_heartbeat_stream(&self, attempt: Attempt) -> Result<HeartbeatStream, CallError> {
-        let (endpoint, mut client) = self.connections.client(attempt);
+        let (endpoint, connection) = self.connections.client(attempt);
+        let mut client = GrpcClient::clone(&connection);
         let (windows, to_send) = mpsc::channel(UNACKNOWLEDGED_LIMIT);
         let outgoing = unfold(to_send, |mut to_send| async move {
             to_send.recv().await.map(|window| (window, to_send))
@@ -57,11 +61,15 @@ impl Coordinator {
         let opened = tokio::time::timeout(self.timeout, client.heartbeat_stream(request)).await;
         let opened =
             opened.unwrap_or_else(|_| Err(Status::deadline_exceeded("opening the stream timed out")));
-        let acks = opened.map_err(|status| self.stream_failed(endpoint, &status))?;
+        let acks = opened.map_err(|status| {
+            report(&connection, &status);
+            self.stream_failed(endpoint, &status)
+        })?;
         Ok(HeartbeatStream {
             windows,
             acks: acks.into_inner(),
             endpoint: endpoint.clone(),
+            connection,
             timeout: self.timeout,
             recorder: Arc::clone(&self.recorder),
             unacknowledged: VecDeque::new(),
@@ -113,7 +121,10 @@ impl HeartbeatStream {
         let ack = match message {
             Ok(Some(ack)) => ack,
             Ok(None) => return Err(self.record_failure(&Status::unavailable("the stream has ended"))),
-            Err(status) => return Err(self.record_failure(&status)),
+            Err(status) => {
+                report(&self.connection, &status);
+                return Err(self.record_failure(&status));
+            }
         };
         let oldest = self.sequence + 1 - self.unacknowledged.len() as u64;
         match self.unacknowledged.pop_front() {

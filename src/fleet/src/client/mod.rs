@@ -12,7 +12,7 @@ use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 
 use crate::client::attempt::Attempt;
-use crate::client::connections::Connections;
+use crate::client::connections::{Connections, GrpcClient, report};
 use crate::client::error::{CallError, WriteError};
 use crate::client::rpc::Rpc;
 use crate::measure::recorder::Recorder;
@@ -74,7 +74,7 @@ impl Coordinator {
         attempt: Attempt,
         key: Option<&IdempotencyKey>,
     ) -> Result<R::Reply, CallError> {
-        let (endpoint, client) = self.connections.client(attempt);
+        let (endpoint, connection) = self.connections.client(attempt);
         let mut request = Request::new(request);
         request.set_timeout(self.timeout);
         self.connections.authorize(&mut request);
@@ -82,7 +82,7 @@ impl Coordinator {
             request.metadata_mut().insert("idempotency-key", key.0.clone());
         }
         let begin = Instant::now();
-        let result = match R::send(client, request).await {
+        let result = match R::send(GrpcClient::clone(&connection), request).await {
             Ok(reply) => {
                 self.recorder.record_latency(R::OPERATION, begin.elapsed());
                 let reply = reply.into_inner();
@@ -91,7 +91,10 @@ impl Coordinator {
                     Some(message) => Err(CallError::refused(R::OPERATION, message)),
                 }
             }
-            Err(status) => Err(CallError::failed(R::OPERATION, endpoint, &status)),
+            Err(status) => {
+                report(&connection, &status);
+                Err(CallError::failed(R::OPERATION, endpoint, &status))
+            }
         };
         if let Err(error) = &result {
             self.recorder

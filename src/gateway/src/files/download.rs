@@ -86,7 +86,7 @@ impl CallerFiles {
         let convert = move |error| {
             // The object has the budget for its list of chunks. It and the turn must live as long as the stream.
             let _in_use = &in_use;
-            Failure::from(error)
+            Failure::of_transfer(error)
         };
         bytes.map_err(convert).boxed()
     }

@@ -25,7 +25,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 use tokio::sync::OwnedSemaphorePermit;
 use zephyrfs_client::api::FolderQuery;
 use zephyrfs_client::proxy::{Caller, Clash, Condition, NameRules, is_encrypted};
-use zephyrfs_client::{Api, ApiError};
+use zephyrfs_client::{Api, ClientError};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSummary};
 
 use crate::failure::{Code, Failure, Result};
@@ -103,7 +103,10 @@ impl CallerFiles {
     }
 
     /// Reads from the coordinator once the budget for lookups permits it.
-    pub(crate) async fn look_up<T>(&self, read: impl IntoFuture<Output = Result<T, ApiError>>) -> Result<T> {
+    pub(crate) async fn look_up<T>(
+        &self,
+        read: impl IntoFuture<Output = Result<T, ClientError>>,
+    ) -> Result<T> {
         let _turn = self.budgets().lookup().await?;
         Ok(read.await?)
     }

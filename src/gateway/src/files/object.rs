@@ -8,7 +8,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use zephyrfs_cipher::key_id_of;
 use zephyrfs_client::api::FileVersion;
 use zephyrfs_client::proxy::Layout;
-use zephyrfs_client::{ApiError, Moment};
+use zephyrfs_client::{ClientError, Moment};
 use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
 
 use super::{CallerFiles, DIGESTS, Digests};
@@ -114,7 +114,7 @@ impl CallerFiles {
 
     async fn load(
         &self,
-        lookup: impl IntoFuture<Output = Result<GetFileInfoResponse, ApiError>>,
+        lookup: impl IntoFuture<Output = Result<GetFileInfoResponse, ClientError>>,
     ) -> Result<Arc<Object>> {
         let Some(mut record) = self.look_up(lookup).await?.file_info else {
             return Code::InternalError.fail("the coordinator sent no file");

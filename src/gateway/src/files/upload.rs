@@ -1,5 +1,6 @@
 //! Presents the body of a request to the SDK's writer as a stream.
 
+use zephyrfs_client::ClientError;
 use zephyrfs_client::proxy::{
     Budget, Condition, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StreamSource, StreamWriter,
 };
@@ -82,6 +83,10 @@ impl BodySource {
 impl StreamSource for BodySource {
     type Error = Failure;
 
+    fn upload_failed(error: ClientError) -> Failure {
+        Failure::of_transfer(error)
+    }
+
     async fn next_segment(&mut self, size: u64) -> Result<Segment> {
         let (content, digests) = self.incoming.take(size, &self.budget).await?;
         self.check_size(self.incoming.size)?;
@@ -143,7 +148,7 @@ impl CallerFiles {
             let stored = files
                 .caller
                 .store_small(&id, content, attributes, ending, checks, budget);
-            let Some(outcome) = stored.await? else {
+            let Some(outcome) = stored.await.map_err(Failure::of_transfer)? else {
                 return Ok(None);
             };
             files.gateway.metrics.received.inc_by(digests.size);
@@ -161,7 +166,8 @@ impl CallerFiles {
         let of_new_folder =
             is_folder.then(|| attributes_at(&target.id, chrono::Utc::now().timestamp() * 1_000));
         let attributes = target.attributes.or(of_new_folder);
-        let writer = self.caller.writer(&target.id, attributes, budget).await?;
+        let writer = self.caller.writer(&target.id, attributes, budget).await;
+        let writer = writer.map_err(Failure::of_transfer)?;
         let key = if is_folder {
             None
         } else {

@@ -129,12 +129,6 @@ impl Call {
                 MAX_METADATA.saturating_sub(taken)
             ));
         }
-        // An older cluster would drop all other metadata.
-        let limits = self.files.look_up(self.files.api().upload_limits(None)).await?;
-        if !limits.can_keep_attributes {
-            return Code::NotImplemented
-                .fail("this needs data version 16; finish the upgrade of the cluster");
-        }
         Ok(SettingChange(Some(ComposeFileRequest {
             file_id: self.id(),
             sources: vec![FileSource {

@@ -14,9 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zephyrfs_client::api::{FileList, WhyKind};
 use zephyrfs_client::proxy::{Condition, MoveRules, NameRules, Placement, PolicyComparison};
-use zephyrfs_client::{ApiError, Cause};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FilePolicy, FileSource, RestoreFileRequest};
-use zephyrfs_proto::rest::CallerRecord;
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
@@ -139,15 +137,7 @@ async fn policy_changes(State(gateway): State<Arc<Gateway>>, request: Parts) -> 
 /// Tells the file manager who its user is, and what to offer.
 async fn account(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
     let files = own_files(&gateway, &request)?;
-    // An older coordinator does not say what its caller may do, so the page offers everything.
-    let unlimited = CallerRecord {
-        readable: vec![String::new()],
-        writable: vec![String::new()],
-        ..CallerRecord::default()
-    };
-    let known = files.look_up(unless_older(files.api().caller())).await?;
-    let keep_deleted = known.as_ref().map(|caller| caller.keep_deleted_seconds);
-    let caller = known.unwrap_or(unlimited);
+    let caller = files.look_up(files.api().caller()).await?;
     let policies = files.look_up(files.api().policies()).await?.items;
     let describe = |policy: FilePolicy| {
         json!({
@@ -161,23 +151,13 @@ async fn account(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<
         "name": caller.name,
         "readable": caller.readable,
         "writable": caller.writable,
-        "keep_deleted": keep_deleted,
+        "keep_deleted": caller.keep_deleted_seconds,
         "policies": Vec::from_iter(policies.into_iter().map(describe)),
         "has_access_keys": gateway.has_key_file,
         // The clock of a browser may be wrong.
         "now": chrono::Utc::now().timestamp(),
     });
     answer(&files, &account).await
-}
-
-/// Returns `None` if the coordinator is too old for a call.
-pub(super) async fn unless_older<T>(
-    call: impl IntoFuture<Output = Result<T, ApiError>>,
-) -> Result<Option<T>, ApiError> {
-    match call.await {
-        Err(error) if error.cause() == Some(Cause::UnknownRoute) => Ok(None),
-        answer => answer.map(Some),
-    }
 }
 
 /// Answers with JSON that may be long.

@@ -12,13 +12,13 @@ use axum::routing::{delete, get, post};
 use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use zephyrfs_client::Token;
 use zephyrfs_client::proxy::{Condition, Ending, NameRules};
-use zephyrfs_client::{ApiError, Cause, Token};
 use zephyrfs_proto::rest::{CreateLinkRequest, LinkOperation, LinkRecord};
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
-use super::api::{answer, receive, unless_older};
+use super::api::{answer, receive};
 use super::entries::Entry;
 use super::routes::RouteTable;
 use super::visitor::{bound_method, content_tag, listed_link_of, own_files, token_of};
@@ -35,9 +35,6 @@ const METHODS: [(&str, LinkOperation); 4] = [
 ];
 
 const HOUR: i64 = 3_600;
-
-/// The data version from which coordinators have records of links.
-const FIRST_WITH_RECORDS: u32 = 16;
 
 pub(super) fn add_routes(routes: RouteTable) -> RouteTable {
     let fields = ["id", "method", "expires_in", "version", "max_size", "unlisted"];
@@ -226,12 +223,8 @@ async fn create(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
     if !is_unlisted {
         match files.api().create_link(&link).await {
             Ok(record) => return OwnLink::listed(&gateway, record, token.as_ref()).map(Json),
-            // The cluster is not upgraded yet, or the author has too many links. Programs get a link all the same.
-            Err(error) if !is_for_folder && cannot_record(&error) => {
-                // Until the upgrade, the gateways of 0.18 must be able to open it.
-                let status = files.look_up(files.api().cluster_status()).await?;
-                content = content.filter(|_| status.data_version >= FIRST_WITH_RECORDS);
-            }
+            // The author has too many links. Programs get a link all the same.
+            Err(error) if !is_for_folder && error.status() == Some(StatusCode::CONFLICT) => {}
             Err(error) => return Err(error.into()),
         }
     } else if seconds >= 2 * HOUR {
@@ -239,10 +232,6 @@ async fn create(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         expires_at -= expires_at % HOUR;
     }
     OwnLink::unlisted(&gateway, link, content, token.as_ref(), expires_at).map(Json)
-}
-
-fn cannot_record(error: &ApiError) -> bool {
-    error.status() == Some(StatusCode::CONFLICT) || error.cause() == Some(Cause::UnknownRoute)
 }
 
 /// A folder that consists only of its files has no entry, whose deletion would end the link.
@@ -276,8 +265,7 @@ async fn give_entry_to_folder(files: &CallerFiles, id: &str, operation: LinkOper
 async fn list(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
     let files = own_files(&gateway, &request)?;
     let token = token_of(&request)?;
-    let listed = files.look_up(unless_older(files.api().links())).await?;
-    let mut records = listed.map(|list| list.items).unwrap_or_default();
+    let mut records = files.look_up(files.api().links()).await?.items;
     records.sort_by_key(|record| std::cmp::Reverse(record.created_at));
     let items = records
         .into_iter()

@@ -188,7 +188,11 @@ async fn read(state: &ApiState, items: Vec<Permitted>) -> Result<Outcomes, ApiEr
         let content = match opened {
             Ok(Some(Opened::Content(content))) => whole(&state.node, id, content),
             Ok(Some(Opened::Reader(_))) => Err(too_large()),
-            Ok(None) => Err(not_found(&state.node, id).await),
+            Ok(None) => match not_found(&state.node, id).await {
+                // Only a response of its own has a header for the shard.
+                refusal if refusal.only_shard.is_some() => Err(too_large()),
+                refusal => Err(refusal),
+            },
             Err(error) => Err(error.into()),
         };
         outcomes.push((at, content.map(|content| reply(StatusCode::OK, content))));

@@ -2,6 +2,8 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use zephyrfs_client::shards::SHARD;
+use zephyrfs_coding::Shard;
 
 use super::access::Denied;
 use crate::chunk_id::InvalidId;
@@ -16,6 +18,8 @@ const LOCKOUT_SECONDS: u16 = 10;
 pub(super) struct ApiError {
     pub(super) status: StatusCode,
     pub(super) reason: String,
+    /// The shard that the node has instead of what was asked for.
+    pub(super) only_shard: Option<Shard>,
 }
 
 impl ApiError {
@@ -23,6 +27,17 @@ impl ApiError {
         Self {
             status,
             reason: reason.to_string(),
+            only_shard: None,
+        }
+    }
+
+    /// Refuses a read, and names the node's shard. `obstacle` says why it cannot assemble the chunk.
+    pub(super) fn only_shard(shard: Shard, obstacle: Option<&ChunkError>) -> Self {
+        let obstacle = obstacle.map(|error| format!("{:.200}; ", error.to_string()));
+        Self {
+            status: StatusCode::NOT_FOUND,
+            reason: format!("{}this node has only shard {shard}", obstacle.unwrap_or_default()),
+            only_shard: Some(shard),
         }
     }
 
@@ -33,7 +48,8 @@ impl ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let mut response = (self.status, format!("{}\n", self.reason)).into_response();
+        let shard = self.only_shard.map(|shard| [(SHARD, shard.to_string())]);
+        let mut response = (self.status, shard, format!("{}\n", self.reason)).into_response();
         // The end of a 503 is unknown, so clients choose their own pauses there.
         if self.status == StatusCode::TOO_MANY_REQUESTS {
             let headers = response.headers_mut();

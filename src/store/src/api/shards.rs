@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::{TryStreamExt as _, stream};
 use tokio::sync::OwnedSemaphorePermit;
 use zephyrfs_client::proofs::{CHALLENGE, Challenge};
-use zephyrfs_client::shards::{ONLY_SHARD, SHARD, ShardPart};
+use zephyrfs_client::shards::{SHARD, ShardPart};
 use zephyrfs_coding::Shard;
 
 use super::access::ticket_in;
@@ -79,7 +79,7 @@ pub(super) async fn get(
 /// Returns the refusal of a file that the node lacks. It names the node's shard, which the coordinator may not know.
 pub(super) async fn not_found(node: &Node, id: ChunkId) -> ApiError {
     match node.shard_of(id).await {
-        Ok(Some(shard)) => ApiError::new(StatusCode::NOT_FOUND, &format!("{ONLY_SHARD}{shard}")),
+        Ok(Some(shard)) => ApiError::only_shard(shard, None),
         Ok(None) => ApiError::not_found(),
         Err(error) => error.into(),
     }
@@ -117,10 +117,7 @@ pub(super) async fn assemble(
     let assembling = match Box::pin(prepared).await {
         Ok(assembling) => assembling,
         Err(error @ (ChunkError::NoSource(_) | ChunkError::Traffic(_))) => {
-            return Err(ApiError::new(
-                StatusCode::NOT_FOUND,
-                &format!("{:.200}; {ONLY_SHARD}{shard}", error.to_string()),
-            ));
+            return Err(ApiError::only_shard(shard, Some(&error)));
         }
         Err(error) => return Err(error.into()),
     };

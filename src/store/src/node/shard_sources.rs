@@ -130,15 +130,12 @@ impl Node {
         if source.node_id == self.id() {
             return match self.read_own(CopyName::of_shard(id, shard), part).await {
                 Ok(Some(bytes)) => Ok(ShardBody::Local(bytes)),
-                Ok(None) => Err(NodeError::Refused {
-                    address,
-                    status: StatusCode::NOT_FOUND,
-                    reason: "this node does not have the shard".to_owned(),
-                }),
-                Err(error) => Err(NodeError::Unreachable {
-                    address,
-                    reason: error.to_string(),
-                }),
+                Ok(None) => Err(NodeError::refused(
+                    &address,
+                    StatusCode::NOT_FOUND,
+                    "this node does not have the shard",
+                )),
+                Err(error) => Err(NodeError::unreachable(&address, error.to_string())),
             };
         }
         let chunk = NodeClient::on_node(&id.to_string(), &source.node_id);

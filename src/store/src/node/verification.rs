@@ -286,10 +286,10 @@ fn is_read_from_disk(node: &Node, source: &Source, task: &Task) -> bool {
 /// Like [`check_content`], from this node's disk.
 async fn read_own_copy(node: &Node, source: &Source, id: ChunkId) -> Result<Option<String>, NodeError> {
     let _lock = node.locks.lock(id).await;
-    let inspection = node.inspect(id).await.map_err(|error| NodeError::Unreachable {
-        address: source.address.clone(),
-        reason: error.to_string(),
-    })?;
+    let inspection = node
+        .inspect(id)
+        .await
+        .map_err(|error| NodeError::unreachable(&source.address, error.to_string()))?;
     Ok(inspection
         .holding
         .filter(|holding| holding.is_whole)

@@ -10,8 +10,8 @@ use serde_json::json;
 use tokio::io::{AsyncWriteExt as _, duplex};
 use tokio::time::{Instant, sleep};
 use zephyrfs_client::{
-    CopyOptions, EncryptionKey, Files, ListOptions, Moment, PutOptions, Report, RestoreOptions, StoreOptions,
-    TransferError,
+    ClientError, CopyOptions, EncryptionKey, Files, ListOptions, Moment, PutOptions, Report, RestoreOptions,
+    StoreOptions,
 };
 use zephyrfs_testkit::simulation::in_virtual_time;
 use zephyrfs_testkit::story::{CHUNK, Dice, Kind, World as _};
@@ -45,7 +45,7 @@ fn ago(moment: Instant) -> Option<Moment> {
 }
 
 /// Lists the sizes, with many small requests.
-async fn listed(files: &Files, moment: Instant, recursive: bool) -> Result<Model, TransferError> {
+async fn listed(files: &Files, moment: Instant, recursive: bool) -> Result<Model, ClientError> {
     let (mut found, mut options) = (Model::new(), ListOptions::default());
     loop {
         (options.at, options.recursive) = (ago(moment), recursive);
@@ -139,7 +139,7 @@ fn every_earlier_moment_matches_a_model() {
                 );
                 let id = *NAMES.choose(&mut dice).unwrap();
                 match files.open(id, ago(moment)).await {
-                    Err(TransferError::NotFound(_)) => {
+                    Err(ClientError::NotFound(_)) => {
                         assert!(!then.contains_key(id), "seed {seed}, step {step}")
                     }
                     file => assert_eq!(
@@ -338,17 +338,14 @@ fn restore_asks_before_it_deletes_most_of_a_folder() {
         (options.at, options.delete) = (ago(moment), true);
         assert!(matches!(
             files.restore("d", &options).await,
-            Err(TransferError::Rejected(_))
+            Err(ClientError::Refused(_))
         ));
         assert!(files.exists("d/a").await.unwrap());
     });
 }
 
 /// Runs a call as a dry run and then for real. Both must have this many changes and failures.
-async fn assert_foreseen(
-    expected: (usize, usize),
-    call: impl AsyncFn(bool) -> Result<Report, TransferError>,
-) {
+async fn assert_foreseen(expected: (usize, usize), call: impl AsyncFn(bool) -> Result<Report, ClientError>) {
     for dry_run in [true, false] {
         let report = call(dry_run).await.unwrap();
         assert_eq!(

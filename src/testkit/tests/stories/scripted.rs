@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use futures::TryStreamExt as _;
 use rustix::io::Errno;
 use serde_json::json;
 use tokio::time::sleep;
-use zephyrfs_client::{Request, rest};
+use zephyrfs_client::{Api, Request, rest};
 use zephyrfs_testkit::simulation::in_virtual_time;
 use zephyrfs_testkit::story::{CHUNK, Kind, World as _};
 
@@ -138,22 +139,21 @@ fn typed_calls_match_the_api() {
     in_virtual_time(async {
         let mut scene = Scene::start(4, 3).await;
         scene.put("f", 1).await;
-        let client = scene.world.operator();
+        let client = Api::new(scene.world.operator().clone().into(), MINUTE);
         let empty = rest::RegisterFileRequest {
             file_id: "empty".to_owned(),
             file_name: "empty".to_owned(),
             ..Default::default()
         };
         assert!(client.register_file(&empty).await.unwrap().success);
-        assert_eq!(client.files("f", "").await.unwrap().items.len(), 1);
-        assert_eq!(
-            client.file("f").await.unwrap().file_info.unwrap().chunks[0].chunk_id,
-            "f-0"
-        );
+        let files: Vec<_> = client.files("f").items().try_collect().await.unwrap();
+        assert_eq!(files.len(), 1);
+        assert_eq!(client.file("f").await.unwrap().unwrap().chunks[0].chunk_id, "f-0");
         assert_eq!(client.chunk("f-0").await.unwrap().stored_at_nodes.len(), 3);
-        assert_eq!(client.nodes("").await.unwrap().items.len(), 4);
-        client.drain("n0", &rest::DrainRequest::default()).await.unwrap();
-        assert_eq!(client.drain_status("n0").await.unwrap().status, "draining");
+        let nodes: Vec<_> = client.nodes().items().try_collect().await.unwrap();
+        assert_eq!(nodes.len(), 4);
+        client.drain("n0", false).await.unwrap();
+        assert_eq!(client.drain_status("n0", None).await.unwrap().status, "draining");
         assert!(
             client
                 .file("..")

@@ -15,6 +15,7 @@ use tonic::Status;
 use tonic::body::Body;
 use zephyrfs_runtime::panics;
 
+use crate::grpc::status::overloaded;
 use crate::memory::BodyMemory;
 
 /// Slots for concurrent requests.
@@ -39,9 +40,7 @@ impl RequestSlots {
         Arc::clone(&self.0)
             .try_acquire_owned()
             .map(RequestSlot)
-            .map_err(|_| {
-                Status::unavailable("too many requests are in progress; nothing was changed, retry later")
-            })
+            .map_err(|_| overloaded("too many requests are in progress; nothing was changed, retry later"))
     }
 }
 

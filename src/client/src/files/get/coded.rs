@@ -8,10 +8,9 @@ use zephyrfs_coding::{Shard, strength};
 use super::fetch::Failures;
 use super::layout::StoredChunk;
 use super::reader::Reader;
-use crate::files::DetailedError;
 use crate::files::node_list::{ListedNode, NodeList};
 use crate::shards::{BoundedBody, ShardPart, assemble};
-use crate::{NodeError, TransferError};
+use crate::{ClientError, NodeError};
 
 /// The shards of a chunk, by the id of their node.
 pub(in crate::files) type Shards = BTreeMap<String, Shard>;
@@ -34,7 +33,7 @@ impl StoredChunk {
 
 /// The reason why a node has not delivered its shard.
 enum ShardFault {
-    NoTicket(TransferError),
+    NoTicket(ClientError),
     Refused(NodeError),
     Broken(NodeError),
 }
@@ -46,7 +45,7 @@ impl Reader {
         chunk: &StoredChunk,
         (nodes, shards): (&NodeList, &Shards),
         failures: &mut Failures,
-    ) -> Result<Option<Vec<u8>>, DetailedError> {
+    ) -> Result<Option<Vec<u8>>, ClientError> {
         let (holders, shards): (Vec<_>, Vec<_>) = self
             .rank_shards(chunk, (nodes, shards), failures)
             .into_iter()
@@ -104,7 +103,7 @@ impl Reader {
         for (at, fault) in assembly.failed {
             let node = holders[at];
             match fault {
-                ShardFault::NoTicket(error) if assembly.content.is_none() => return Err(error.into()),
+                ShardFault::NoTicket(error) if assembly.content.is_none() => return Err(error),
                 ShardFault::NoTicket(error) => {
                     tracing::debug!(%error, node_id = node.id, "A shard was read from another node")
                 }

@@ -14,7 +14,7 @@ use super::layout::Layout;
 use super::marks;
 use super::partial::{PREFIX, Partial, cannot_write, is_same_file, is_unsupported, open_without_following};
 use super::spelling::refuse_other_spelling;
-use crate::TransferError;
+use crate::ClientError;
 use crate::files::attributes::{self, if_possible, safe_mode, set_mode};
 use crate::files::names::unescape;
 
@@ -68,14 +68,14 @@ impl Destination {
     }
 
     /// Returns the place of a single file. In a folder, it keeps its name. Only files with attributes have escaped names.
-    pub(super) fn of_file(to: &Path, name: &str, id: &str, is_escaped: bool) -> Result<Self, TransferError> {
+    pub(super) fn of_file(to: &Path, name: &str, id: &str, is_escaped: bool) -> Result<Self, ClientError> {
         if !to.is_dir() && !to.as_os_str().as_encoded_bytes().ends_with(b"/") {
             return Ok(Self::base(to, false));
         }
         let name = if name.is_empty() { id } else { name };
         let name = name.rsplit('/').next().unwrap_or(name);
         let found = Self::below(to, name, is_escaped).filter(|found| found.below.len() == 1);
-        let found = found.ok_or_else(|| TransferError::UnnamedFile(to.to_owned()))?;
+        let found = found.ok_or_else(|| ClientError::UnnamedFile(to.to_owned()))?;
         // Then the user has typed the name.
         Ok(Self {
             may_replace: id.rsplit('/').next() == Some(name),
@@ -89,12 +89,12 @@ impl Destination {
         folder: &str,
         id: &str,
         is_escaped: bool,
-    ) -> Result<Self, TransferError> {
+    ) -> Result<Self, ClientError> {
         let name = id
             .strip_prefix(folder.trim_end_matches('/'))
             .and_then(|rest| rest.strip_prefix('/'));
         name.and_then(|name| Self::below(to, name, is_escaped))
-            .ok_or_else(|| TransferError::Invalid("its id is no valid path".to_owned()))
+            .ok_or_else(|| ClientError::Invalid("its id is no valid path".to_owned()))
     }
 
     /// Returns `None` if a name leaves its folder, or is another spelling of a path.
@@ -126,7 +126,7 @@ impl Destination {
     }
 
     /// Opens the place of a regular file.
-    pub(super) fn open(&self, layout: &Layout, has_mode: bool) -> Result<Opened, TransferError> {
+    pub(super) fn open(&self, layout: &Layout, has_mode: bool) -> Result<Opened, ClientError> {
         let opened = if self.below.is_empty() {
             self.open_base(layout, has_mode)
         } else {
@@ -137,7 +137,7 @@ impl Destination {
     }
 
     /// Creates a folder that can be filled, and decides whether it gets the stored mode afterwards.
-    pub(super) fn create_folder(mut self, stored: &FileAttributes) -> Result<Self, TransferError> {
+    pub(super) fn create_folder(mut self, stored: &FileAttributes) -> Result<Self, ClientError> {
         let path = self.path();
         let mode = safe_mode(stored);
         let mut create = || {
@@ -173,13 +173,13 @@ impl Destination {
         match create().or_else(|error| if is_race(&error) { create() } else { Err(error) }) {
             Ok(()) => Ok(self),
             Err(error) if error.kind() == ErrorKind::AlreadyExists && !self.below.is_empty() => {
-                Err(TransferError::Exists(path))
+                Err(ClientError::Exists(path))
             }
             Err(error) => Err(cannot_write(&path, error)),
         }
     }
 
-    pub(super) fn finish_folder(&self, stored: &FileAttributes) -> Result<(), TransferError> {
+    pub(super) fn finish_folder(&self, stored: &FileAttributes) -> Result<(), ClientError> {
         let restored = self
             .open_folder()
             .and_then(|folder| attributes::restore(&folder, stored, self.takes_mode));
@@ -194,7 +194,7 @@ impl Destination {
         open_without_following(File::options().read(true), &self.path())
     }
 
-    pub(super) fn create_link(&self, id: &str, stored: &FileAttributes) -> Result<(), TransferError> {
+    pub(super) fn create_link(&self, id: &str, stored: &FileAttributes) -> Result<(), ClientError> {
         let path = self.path();
         let target = PathBuf::from(unescape(&stored.link_target));
         let create = || {
@@ -236,7 +236,7 @@ impl Destination {
         if is_created {
             Ok(())
         } else {
-            Err(TransferError::Exists(path))
+            Err(ClientError::Exists(path))
         }
     }
 

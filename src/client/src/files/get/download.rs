@@ -17,7 +17,7 @@ use super::layout::Layout;
 use super::marks;
 use super::partial::{Partial, cannot_write};
 use super::received::ReceivedFile;
-use crate::TransferError;
+use crate::ClientError;
 use crate::files::attributes;
 use crate::files::budget::{Budget, BudgetSizes};
 
@@ -34,7 +34,7 @@ impl Downloads {
         &self,
         mut file: FileRecord,
         destination: Destination,
-    ) -> Result<(), TransferError> {
+    ) -> Result<(), ClientError> {
         let attributes = file.attributes.take();
         let layout = Layout::of(file, self.options.opaque_id, &self.transfer().files.keys)?;
         let _claim = self.reader.paths.claim(destination.path()).await?;
@@ -44,12 +44,12 @@ impl Downloads {
             destination,
         };
         match self.try_write(job.clone()).await {
-            Err(TransferError::Io { source, .. }) if is_race(&source) => self.try_write(job).await,
+            Err(ClientError::Io { source, .. }) if is_race(&source) => self.try_write(job).await,
             written => written,
         }
     }
 
-    async fn try_write(&self, job: Job) -> Result<(), TransferError> {
+    async fn try_write(&self, job: Job) -> Result<(), ClientError> {
         let open = move || {
             let opened = job.destination.open(&job.layout, job.attributes.is_some());
             (job, opened)
@@ -60,7 +60,7 @@ impl Downloads {
                 self.transfer().advance(job.layout.size);
                 blocking(move || adopt(&job, &file)).await?
             }
-            Opened::Occupied => Err(TransferError::Exists(job.destination.path())),
+            Opened::Occupied => Err(ClientError::Exists(job.destination.path())),
             Opened::Stream(file) => {
                 self.write_to_stream(job.layout, file, &job.destination.path())
                     .await
@@ -70,12 +70,12 @@ impl Downloads {
     }
 
     /// Fills an incomplete file, and gives it its name.
-    async fn complete(&self, job: Job, partial: Partial, old: Option<File>) -> Result<(), TransferError> {
+    async fn complete(&self, job: Job, partial: Partial, old: Option<File>) -> Result<(), ClientError> {
         let path = job.destination.path();
         let unwritten = match self.reader.fill(&job.layout, &partial, old, &path).await {
             Ok(unwritten) => unwritten,
             // After a local error, the disk may be full.
-            Err(error @ (TransferError::Io { .. } | TransferError::Aborted)) => return Err(error),
+            Err(error @ (ClientError::Io { .. } | ClientError::Aborted)) => return Err(error),
             Err(error) => {
                 partial.keep();
                 return Err(error);
@@ -99,12 +99,7 @@ impl Downloads {
     }
 
     /// Writes to a pipe or device.
-    async fn write_to_stream(
-        &self,
-        layout: Arc<Layout>,
-        file: File,
-        path: &Path,
-    ) -> Result<(), TransferError> {
+    async fn write_to_stream(&self, layout: Arc<Layout>, file: File, path: &Path) -> Result<(), ClientError> {
         let failed = |error| cannot_write(path, error);
         let file = Arc::new(file);
         let whole = 0..layout.size;
@@ -129,7 +124,7 @@ impl Downloads {
 }
 
 /// Treats a local file that already has the content as if it had been written now.
-fn adopt(job: &Job, file: &File) -> Result<(), TransferError> {
+fn adopt(job: &Job, file: &File) -> Result<(), ClientError> {
     let path = job.destination.path();
     job.layout.check_id(file)?;
     // Otherwise another user could take over a file by storing its content first.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::OFlags;
 
 use super::partial::cannot_write;
-use crate::TransferError;
+use crate::ClientError;
 
 /// The folders above some entries. Any of them may be new.
 #[derive(Debug, Default)]
@@ -24,7 +24,7 @@ impl Parents {
         }
     }
 
-    pub(super) fn sync(&self) -> Result<(), TransferError> {
+    pub(super) fn sync(&self) -> Result<(), ClientError> {
         let sync = |folder: &PathBuf| sync_folder(folder).map_err(|error| cannot_write(folder, error));
         self.0.iter().rev().try_for_each(sync)
     }

@@ -17,14 +17,13 @@ use super::layout::StoredChunk;
 use super::paced::{Interruption, PacedDownload};
 use super::reader::{ChunkOwner, Reader};
 use super::receive::{ChunkBuffer, CopyFault, Receiver};
-use crate::files::DetailedError;
 use crate::files::backoff::Backoff;
 use crate::files::node_list::{ListedNode, NodeList};
 use crate::files::speeds::{Load, time_at};
 use crate::files::suspects::NodeFailure;
 use crate::files::tickets::ChunkOfFile;
 use crate::nodes::ChunkPart;
-use crate::{Download, NodeClient, NodeError, TransferError};
+use crate::{ClientError, Download, NodeClient, NodeError};
 
 /// Attempts with a new list of nodes, while a chunk is moved or a node returns.
 const ATTEMPTS: u32 = 3;
@@ -70,7 +69,7 @@ impl Reader {
         &self,
         chunk: &StoredChunk,
         buffer: B,
-    ) -> Result<B, DetailedError> {
+    ) -> Result<B, ClientError> {
         let mut receiver = Receiver::new(buffer);
         let mut overtaken = Vec::new();
         let mut may_move = true;
@@ -194,12 +193,12 @@ impl Reader {
             .values()
             .next()
             .map(|shard| format!("fewer than {} of its shards can be read", shard.data()));
-        let error = TransferError::ChunkUnavailable {
+        let error = ClientError::ChunkUnavailable {
             chunk_id: chunk.id.clone(),
             index: chunk.index,
             failures: lack.into_iter().chain(reasons.into_values()).collect(),
         };
-        Err(error.into())
+        Err(error)
     }
 
     /// Returns the nodes to choose from. For a retry, they and the `holders` of the chunk are looked up again.
@@ -208,7 +207,7 @@ impl Reader {
         chunk: &StoredChunk,
         (holders, shards): (&mut Vec<String>, &mut Shards),
         is_retry: bool,
-    ) -> Result<Arc<NodeList>, DetailedError> {
+    ) -> Result<Arc<NodeList>, ClientError> {
         let transfer = &self.transfer;
         if !is_retry && let Some(nodes) = transfer.kept_nodes(holders) {
             return Ok(nodes);
@@ -231,7 +230,7 @@ impl Reader {
     }
 
     /// Returns `None` if the coordinator does not tell. The nodes may have the chunk nevertheless.
-    async fn current_holders(&self, chunk: &StoredChunk) -> Result<Option<ChunkDetails>, DetailedError> {
+    async fn current_holders(&self, chunk: &StoredChunk) -> Result<Option<ChunkDetails>, ClientError> {
         // The chunk is unknown if its file was just deleted or replaced.
         match self.transfer.api.chunk(&chunk.id).optional().await {
             // It is shown under a file of someone else.
@@ -313,7 +312,7 @@ impl Reader {
         chunk: &StoredChunk,
         part: &ChunkPart,
         failures: &mut Failures,
-    ) -> Result<Option<Opened<'n>>, TransferError> {
+    ) -> Result<Option<Opened<'n>>, ClientError> {
         let suspects = &self.transfer.suspects;
         let hedge_after = match part {
             ChunkPart::Whole => HEDGE_AFTER,
@@ -424,7 +423,7 @@ impl Reader {
         &self,
         node: &ListedNode,
         chunk: &StoredChunk,
-    ) -> Result<NodeClient, TransferError> {
+    ) -> Result<NodeClient, ClientError> {
         let upload_id = match &self.owner {
             ChunkOwner::Upload(id) => id.as_str(),
             ChunkOwner::CurrentFile | ChunkOwner::EarlierVersion => "",
@@ -446,13 +445,13 @@ impl Reader {
                 if error.is_forbidden() {
                     self.check_current(chunk).await?;
                 }
-                Err(error.into())
+                Err(error)
             }
         }
     }
 
     /// Fails if the file no longer has the chunk, which explains why that cannot be read.
-    async fn check_current(&self, chunk: &StoredChunk) -> Result<(), TransferError> {
+    async fn check_current(&self, chunk: &StoredChunk) -> Result<(), ClientError> {
         if self.owner != ChunkOwner::CurrentFile || self.transfer.is_public() {
             return Ok(());
         }
@@ -463,7 +462,7 @@ impl Reader {
         if file.is_some_and(|file| file.chunks.iter().any(|current| current.chunk_id == chunk.id)) {
             return Ok(());
         }
-        Err(TransferError::NotFound(format!(
+        Err(ClientError::NotFound(format!(
             "{} was replaced or deleted while it was read",
             chunk.file_id
         )))

@@ -11,14 +11,14 @@ use super::destination::Destination;
 use super::durable_names::Parents;
 use super::listed::{LOOKUPS, ListedFile};
 use super::{Downloads, ReadFiles, partial};
-use crate::TransferError;
+use crate::ClientError;
 use crate::files::attributes::Kind;
 use crate::files::folders::prefix_of;
 use crate::files::listing;
 use crate::files::rules::Taken;
 
 /// Failures with the ids of their entries.
-type Failures = Vec<(String, TransferError)>;
+type Failures = Vec<(String, ClientError)>;
 
 /// The stored entries by kind, each ordered by id.
 #[derive(Default)]
@@ -46,7 +46,7 @@ impl Entries {
                 "{id} is both a file and a folder, so only the folder was written; read the file by its id, \
                  or give it another name with `coordinator file move`"
             );
-            self.left_out.push((id, TransferError::Rejected(reason)));
+            self.left_out.push((id, ClientError::Refused(reason)));
         }
     }
 }
@@ -59,14 +59,14 @@ struct FolderDestination {
 }
 
 impl FolderDestination {
-    fn of(&self, id: &str, has_attributes: bool) -> Result<Destination, TransferError> {
+    fn of(&self, id: &str, has_attributes: bool) -> Result<Destination, ClientError> {
         let mut destination = Destination::in_folder(&self.to, &self.folder, id, has_attributes)?;
         destination.may_replace = self.overwrite;
         destination.takes_mode = self.overwrite;
         Ok(destination)
     }
 
-    fn of_folder(&self, id: &str) -> Result<Destination, TransferError> {
+    fn of_folder(&self, id: &str) -> Result<Destination, ClientError> {
         if id == prefix_of(&self.folder) {
             return Ok(Destination::base(&self.to, self.overwrite));
         }
@@ -75,7 +75,7 @@ impl FolderDestination {
 }
 
 impl Downloads {
-    pub(super) async fn read_folder(&mut self, folder: &str, to: &Path) -> Result<ReadFiles, TransferError> {
+    pub(super) async fn read_folder(&mut self, folder: &str, to: &Path) -> Result<ReadFiles, ClientError> {
         let entries = self.list(folder).await?;
         self.write_folder(folder, entries, to).await
     }
@@ -87,7 +87,7 @@ impl Downloads {
         folder: &str,
         entries: Entries,
         to: &Path,
-    ) -> Result<ReadFiles, TransferError> {
+    ) -> Result<ReadFiles, ClientError> {
         let Entries {
             files,
             folders,
@@ -96,7 +96,7 @@ impl Downloads {
             left_out,
         } = entries;
         if Destination::base(to, false).stdout().is_some() {
-            return Err(TransferError::Invalid(format!(
+            return Err(ClientError::Invalid(format!(
                 "{folder} is a folder, and cannot be written to the standard output"
             )));
         }
@@ -152,8 +152,8 @@ impl Downloads {
         failures.extend(left_out);
         if !failures.is_empty() {
             // Callers report the first ones, and a local conflict must not hide unreadable data.
-            failures.sort_by_key(|(_, error)| !matches!(error, TransferError::ChunkUnavailable { .. }));
-            return Err(TransferError::Incomplete {
+            failures.sort_by_key(|(_, error)| !matches!(error, ClientError::ChunkUnavailable { .. }));
+            return Err(ClientError::Incomplete {
                 // As in `put`, a folder counts only if it failed.
                 total: attempts,
                 failures,
@@ -174,7 +174,7 @@ impl Downloads {
         id: &str,
         listed: Option<FileRecord>,
         destination: Destination,
-    ) -> Result<(), TransferError> {
+    ) -> Result<(), ClientError> {
         let mut failed = None;
         if let Some(listed) = listed {
             let chunk_id = listed.file_hash.clone();
@@ -186,14 +186,14 @@ impl Downloads {
         let current = self.file(id).await?;
         let current = current.filter(|file| Kind::of(file.attributes.as_ref()) == Kind::File);
         let current =
-            current.ok_or_else(|| TransferError::NotFound(format!("{id} was deleted in the meantime")))?;
+            current.ok_or_else(|| ClientError::NotFound(format!("{id} was deleted in the meantime")))?;
         match (failed, current.chunks.as_slice()) {
             (Some((tried, error)), [only]) if only.chunk_id == tried => Err(error),
             _ => self.write_file(current, destination).await,
         }
     }
 
-    async fn list(&mut self, folder: &str) -> Result<Entries, TransferError> {
+    async fn list(&mut self, folder: &str) -> Result<Entries, ClientError> {
         let mut entries = Entries::default();
         let mut add = |mut entry: FileSummary| {
             entries.size = entries.size.saturating_add(entry.file_size.unsigned_abs());
@@ -226,7 +226,7 @@ impl Downloads {
             } else {
                 ""
             };
-            return Err(TransferError::NotFound(format!(
+            return Err(ClientError::NotFound(format!(
                 "there is no file or folder {folder}{when}"
             )));
         }

@@ -3,7 +3,7 @@
 use blake3::{Hash, Hasher};
 use ring::digest::{Context, SHA256};
 
-use crate::TransferError;
+use crate::ClientError;
 
 /// Compares a whole file with the BLAKE3 or SHA-256 hash that its id names.
 pub struct IdCheck {
@@ -46,12 +46,12 @@ impl IdCheck {
     ///
     /// # Errors
     /// `IdMismatch`.
-    pub fn finish(self) -> Result<(), TransferError> {
+    pub fn finish(self) -> Result<(), ClientError> {
         let blake3 = self.blake3.finalize();
         let sha256 = self.sha256.map(Context::finish);
         if self.expected == blake3 || sha256.is_some_and(|sha256| self.expected == *sha256.as_ref()) {
             return Ok(());
         }
-        Err(TransferError::IdMismatch(blake3))
+        Err(ClientError::IdMismatch(blake3))
     }
 }

@@ -15,7 +15,7 @@ use zephyrfs_runtime::panics::{Panicked, blocking};
 use super::coded::{Shards, shards_by_node};
 use super::id_check::IdCheck;
 use crate::files::keys::{Keys, content_size};
-use crate::{MAX_CHUNK, TransferError};
+use crate::{ClientError, MAX_CHUNK};
 
 /// Local files are read in slices of this size, in bytes. Each slice can be encrypted by itself.
 const SLICE: u64 = FRAME as u64;
@@ -71,9 +71,9 @@ impl Layout {
         mut file: FileRecord,
         is_id_opaque: bool,
         keys: &Keys,
-    ) -> Result<Self, TransferError> {
+    ) -> Result<Self, ClientError> {
         let key = keys.for_reading(&file.file_hash)?;
-        let unsupported = |reason: &str| TransferError::Unsupported(reason.to_owned());
+        let unsupported = |reason: &str| ClientError::Unsupported(reason.to_owned());
         let id: Arc<str> = file.file_id.as_str().into();
         let mut chunks = Vec::with_capacity(file.chunks.len());
         let mut offset = 0;
@@ -104,7 +104,7 @@ impl Layout {
             offset += size;
         }
         if offset != file.file_size.cast_unsigned() {
-            return Err(TransferError::Unsupported(format!(
+            return Err(ClientError::Unsupported(format!(
                 "the chunks of the file have {offset} bytes instead of {}; was it stored with `file put`?",
                 file.file_size
             )));
@@ -181,13 +181,13 @@ impl Layout {
     }
 
     /// Checks a complete local file against the id.
-    pub(super) fn check_id(&self, file: &File) -> Result<(), TransferError> {
+    pub(super) fn check_id(&self, file: &File) -> Result<(), ClientError> {
         let Some(expected) = self.id_hash else {
             return Ok(());
         };
         let run = |mut check: IdCheck| {
             let read = read_slices(file, 0, self.size, |slice| check.update(slice));
-            read.map_err(|error| TransferError::io("verify the file", error))?;
+            read.map_err(|error| ClientError::io("verify the file", error))?;
             check.finish()
         };
         // SHA-256 is rare and slower, so it gets a second pass only when needed.

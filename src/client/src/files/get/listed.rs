@@ -8,7 +8,7 @@ use zephyrfs_proto::coordinator::{
 };
 
 use super::Downloads;
-use crate::ApiError;
+use crate::ClientError;
 
 /// Files in one request.
 pub(super) const LOOKUPS: usize = 250;
@@ -78,7 +78,7 @@ impl Downloads {
         files.into_iter().map(with_record).collect()
     }
 
-    async fn find_chunks(&self, chunk_ids: Vec<String>) -> Result<Vec<FoundChunk>, ApiError> {
+    async fn find_chunks(&self, chunk_ids: Vec<String>) -> Result<Vec<FoundChunk>, ClientError> {
         if chunk_ids.is_empty() {
             return Ok(Vec::new());
         }

@@ -32,7 +32,8 @@ use zephyrfs_runtime::shared_syncs::Batches;
 
 use super::attributes::Kind;
 use super::history::is_gone;
-use super::{Files, Moment, Transfer, TransferError};
+use super::{Files, Moment, Transfer};
+use crate::ClientError;
 use crate::StatusCode;
 use destination::Destination;
 use durable_names::Parents;
@@ -82,8 +83,8 @@ impl Files {
     /// Writes a file, or all files whose ids start with `id/`, to a local file, folder, pipe or device.
     ///
     /// # Errors
-    /// Any [`TransferError`]; for a folder `Incomplete`, after all files were tried.
-    pub async fn get(&self, id: &str, to: &Path, options: &GetOptions) -> Result<ReadFiles, TransferError> {
+    /// Any [`ClientError`]; for a folder `Incomplete`, after all files were tried.
+    pub async fn get(&self, id: &str, to: &Path, options: &GetOptions) -> Result<ReadFiles, ClientError> {
         Self::download(Downloads::new(self, *options, None), id, to).await
     }
 
@@ -97,32 +98,30 @@ impl Files {
         moment: &Moment,
         to: &Path,
         options: &GetOptions,
-    ) -> Result<ReadFiles, TransferError> {
+    ) -> Result<ReadFiles, ClientError> {
         Self::download(Downloads::new(self, *options, Some(moment.clone())), id, to).await
     }
 
-    async fn download(mut downloads: Downloads, id: &str, to: &Path) -> Result<ReadFiles, TransferError> {
+    async fn download(mut downloads: Downloads, id: &str, to: &Path) -> Result<ReadFiles, ClientError> {
         let options = downloads.options;
         let is_hash = blake3::Hash::from_hex(id).is_ok() && !options.opaque_id;
         let found = match downloads.file_to_read(id).await {
             // A folder's policy does not cover a file with its name.
             Err(error) if is_gone(&error) && !is_hash => {
                 return match downloads.read_folder(id, to).await {
-                    Err(TransferError::NotFound(_)) => Err(error),
+                    Err(ClientError::NotFound(_)) => Err(error),
                     read => read,
                 };
             }
             Ok(None) if matches!(downloads.moment, Some(Moment::Version(_))) => {
-                return Err(TransferError::NotFound(format!(
-                    "there is no such version of {id}"
-                )));
+                return Err(ClientError::NotFound(format!("there is no such version of {id}")));
             }
             found => found?,
         };
         let kind = found.as_ref().map(|file| Kind::of(file.attributes.as_ref()));
         // Anybody could store a folder or a link under the hash of a file that is gone, and nothing in it could be checked.
         if is_hash && kind != Some(Kind::File) {
-            return Err(TransferError::NotFound(format!(
+            return Err(ClientError::NotFound(format!(
                 "there is no file {id}; for a folder with this name, add a slash"
             )));
         }
@@ -135,8 +134,8 @@ impl Files {
     /// Returns the verified content of a file. An id of 64 hex digits must be its BLAKE3 or SHA-256 hash.
     ///
     /// # Errors
-    /// `NotFound`, `ChunkUnavailable`, `IdMismatch`, `Unsupported` or `Client`.
-    pub async fn get_bytes(&self, id: &str) -> Result<Vec<u8>, TransferError> {
+    /// `NotFound`, `ChunkUnavailable`, `IdMismatch`, `Unsupported` or the error of a request.
+    pub async fn get_bytes(&self, id: &str) -> Result<Vec<u8>, ClientError> {
         let mut bytes = Vec::new();
         self.open(id, None).await?.read(.., &mut bytes).await?;
         Ok(bytes)
@@ -161,12 +160,12 @@ impl Downloads {
         &self.reader.transfer
     }
 
-    async fn file(&self, id: &str) -> Result<Option<FileRecord>, TransferError> {
-        Ok(self.transfer().file_at(id, self.moment.as_ref()).await?)
+    async fn file(&self, id: &str) -> Result<Option<FileRecord>, ClientError> {
+        self.transfer().file_at(id, self.moment.as_ref()).await
     }
 
     /// Like [`Self::file`], for the only file of a call. This also prepares the read of its first chunk.
-    async fn file_to_read(&self, id: &str) -> Result<Option<FileRecord>, TransferError> {
+    async fn file_to_read(&self, id: &str) -> Result<Option<FileRecord>, ClientError> {
         if self.moment.is_some() {
             return self.file(id).await;
         }
@@ -176,12 +175,12 @@ impl Downloads {
                 Ok(found.file_info)
             }
             Err(error) if error.status() == Some(StatusCode::NOT_FOUND) => Ok(None),
-            Err(error) => Err(error.into()),
+            Err(error) => Err(error),
         }
     }
 
     /// Writes a file or link that the caller has named, and makes its name durable.
-    async fn read_single(&self, id: &str, file: FileRecord, to: &Path) -> Result<ReadFiles, TransferError> {
+    async fn read_single(&self, id: &str, file: FileRecord, to: &Path) -> Result<ReadFiles, ClientError> {
         let kind = Kind::of(file.attributes.as_ref());
         let mut destination = Destination::of_file(to, &file.file_name, id, file.attributes.is_some())?;
         destination.may_replace |= self.options.overwrite;

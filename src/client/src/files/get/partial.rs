@@ -13,7 +13,7 @@ use zephyrfs_proto::coordinator::FileAttributes;
 use zephyrfs_runtime::shared_syncs::SharedSync;
 
 use super::durable_names::sync_folder;
-use crate::TransferError;
+use crate::ClientError;
 use crate::files::attributes::{self, if_possible, safe_mode, set_mode};
 
 /// Start of the names of incomplete files.
@@ -239,7 +239,7 @@ pub(super) fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
     (one.dev(), one.ino()) == (other.dev(), other.ino())
 }
 
-pub(super) fn cannot_write(path: &Path, mut error: io::Error) -> TransferError {
+pub(super) fn cannot_write(path: &Path, mut error: io::Error) -> ClientError {
     // The file systems of Windows refuse a name with errors that do not mention it.
     let may_be_name = matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidInput);
     let is_reserved = |character: &char| character.is_ascii_control() || r#""*:<>?\|"#.contains(*character);
@@ -247,7 +247,7 @@ pub(super) fn cannot_write(path: &Path, mut error: io::Error) -> TransferError {
         let reason = format!("{error}; file systems such as exFAT do not allow {character:?} in a name");
         error = io::Error::new(error.kind(), reason);
     }
-    TransferError::io(format!("write {}", path.display()), error)
+    ClientError::io(format!("write {}", path.display()), error)
 }
 
 #[cfg(test)]

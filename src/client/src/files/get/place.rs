@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::partial::cannot_write;
-use crate::TransferError;
+use crate::ClientError;
 
 /// Size of the blocks of common file systems.
 const BLOCK: usize = 4 << 10;
@@ -24,7 +24,7 @@ pub(super) struct Place {
 
 impl Place {
     /// Writes a part of the chunk.
-    pub(super) fn write_at(&mut self, at: u64, bytes: &[u8]) -> Result<(), TransferError> {
+    pub(super) fn write_at(&mut self, at: u64, bytes: &[u8]) -> Result<(), ClientError> {
         let is_fresh = at >= self.used || punch_hole(&self.file, self.offset + at, bytes.len() as u64);
         let mut start = 0;
         self.used = self.used.max(at + bytes.len() as u64);

@@ -10,8 +10,9 @@ use zephyrfs_runtime::panics::isolate;
 
 use super::layout::{Layout, Piece};
 use super::spelling::ClaimedPaths;
+use crate::ClientError;
+use crate::files::Files;
 use crate::files::transfer::Transfer;
-use crate::files::{DetailedError, Files, TransferError};
 
 /// The row that keeps the chunks of a read alive. Tickets are issued for it, and its absence explains a chunk that is gone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +53,7 @@ pub(super) trait Sink: Send + Sync + 'static {
         &self,
         reader: &Reader,
         piece: Piece,
-    ) -> impl Future<Output = Result<Self::Output, DetailedError>> + Send;
+    ) -> impl Future<Output = Result<Self::Output, ClientError>> + Send;
 }
 
 impl Reader {
@@ -70,7 +71,7 @@ impl Reader {
         layout: Arc<Layout>,
         range: Range<u64>,
         sink: S,
-    ) -> BoxStream<'static, Result<S::Output, DetailedError>> {
+    ) -> BoxStream<'static, Result<S::Output, ClientError>> {
         let pace = sink.pace(layout.largest_chunk(&range));
         let shared = Arc::new((self.clone(), sink));
         let reads = stream::iter(layout.pieces(range)).map(move |piece| {
@@ -91,10 +92,10 @@ impl Reader {
 ///
 /// This is no `async fn`, because that would start only when the consumer comes back for it.
 pub(super) fn in_task<T: Send + 'static>(
-    read: impl Future<Output = Result<T, DetailedError>> + Send + 'static,
-) -> impl Future<Output = Result<T, DetailedError>> {
+    read: impl Future<Output = Result<T, ClientError>> + Send + 'static,
+) -> impl Future<Output = Result<T, ClientError>> {
     let task = AbortOnDropHandle::new(tokio::spawn(isolate(read)));
-    async { task.await.map_err(|_cancelled| TransferError::Aborted)?? }
+    async { task.await.map_err(|_cancelled| ClientError::Aborted)?? }
 }
 
 #[cfg(test)]
@@ -106,7 +107,7 @@ mod tests {
     use futures::TryStreamExt as _;
     use zephyrfs_proto::coordinator::{ChunkRecord, FileRecord};
 
-    use super::{ChunkOwner, DetailedError, Files, Layout, Pace, Piece, Reader, Sink};
+    use super::{ChunkOwner, ClientError, Files, Layout, Pace, Piece, Reader, Sink};
     use crate::{Client, ClientFiles, NodeClient};
 
     /// Counts the pieces that it is given, and returns their indexes.
@@ -119,7 +120,7 @@ mod tests {
             Pace::InOrder(3)
         }
 
-        async fn take(&self, _reader: &Reader, piece: Piece) -> Result<u64, DetailedError> {
+        async fn take(&self, _reader: &Reader, piece: Piece) -> Result<u64, ClientError> {
             self.0.fetch_add(1, Ordering::Relaxed);
             Ok(piece.chunk().index)
         }

@@ -10,8 +10,7 @@ use super::layout::StoredChunk;
 use super::paced::{Interruption, PacedDownload};
 use super::range_verifier::{RangeVerifier, stored_bytes};
 use super::verifier::{Damaged, Stretch, Verifier};
-use crate::TransferError;
-use crate::files::DetailedError;
+use crate::ClientError;
 use crate::files::window::IN_MEMORY;
 use crate::nodes::ChunkPart;
 use crate::proofs::ProvenRange;
@@ -33,10 +32,10 @@ pub(super) trait ChunkBuffer: Send + 'static {
     const ALWAYS_BLOCKS: bool;
 
     /// Takes the next stretch of a whole copy. It counts only after that copy was received without a fault.
-    fn write(&mut self, stretch: Stretch<'_>) -> Result<(), DetailedError>;
+    fn write(&mut self, stretch: Stretch<'_>) -> Result<(), ClientError>;
 
     /// Takes the next stretch of content that is proven already.
-    fn write_proven(&mut self, stretch: Stretch<'_>) -> Result<(), DetailedError> {
+    fn write_proven(&mut self, stretch: Stretch<'_>) -> Result<(), ClientError> {
         self.write(stretch)
     }
 
@@ -111,12 +110,12 @@ impl<B: ChunkBuffer> Receiver<B> {
         mut self,
         mut bytes: Vec<u8>,
         chunk: &StoredChunk,
-    ) -> Result<B, DetailedError> {
+    ) -> Result<B, ClientError> {
         let key = chunk.key.clone();
         let filling = blocking(move || {
             if let Some(key) = key {
                 key.decrypt(&mut bytes)
-                    .map_err(|error| TransferError::Unsupported(error.to_string()))?;
+                    .map_err(|error| ClientError::Unsupported(error.to_string()))?;
             }
             self.buffer.rewind();
             self.buffer.write(Stretch {
@@ -136,7 +135,7 @@ impl<B: ChunkBuffer> Receiver<B> {
         mut self,
         source: PacedDownload,
         chunk: &StoredChunk,
-    ) -> Result<Received<B>, DetailedError> {
+    ) -> Result<Received<B>, ClientError> {
         let unfinished = self.unfinished.take();
         // Older nodes send the whole chunk, whatever they were asked for.
         match (source.download.part().clone(), unfinished) {
@@ -159,7 +158,7 @@ impl<B: ChunkBuffer> Receiver<B> {
         mut source: PacedDownload,
         chunk: &StoredChunk,
         mut verifier: Box<Verifier>,
-    ) -> Result<Received<B>, DetailedError> {
+    ) -> Result<Received<B>, ClientError> {
         let damage = if verifier.received() == 0 {
             CopyFault::Damaged
         } else {
@@ -210,7 +209,7 @@ impl<B: ChunkBuffer> Receiver<B> {
         mut self,
         mut source: PacedDownload,
         mut verifier: Box<RangeVerifier>,
-    ) -> Result<Received<B>, DetailedError> {
+    ) -> Result<Received<B>, ClientError> {
         let mut next_release = Instant::now();
         loop {
             let (has_ended, fault) = match source.next().await {

@@ -10,7 +10,7 @@ use zephyrfs_runtime::shared_syncs::{NewFile, Syncs};
 use super::layout::Layout;
 use super::marks;
 use super::partial::{Partial, cannot_write};
-use crate::TransferError;
+use crate::ClientError;
 
 /// A file whose chunks are all verified.
 pub(super) struct ReceivedFile {
@@ -26,7 +26,7 @@ pub(super) struct ReceivedFile {
 }
 
 impl ReceivedFile {
-    fn write(self) -> Result<Self, TransferError> {
+    fn write(self) -> Result<Self, ClientError> {
         let failed = |error| cannot_write(&self.path, error);
         self.partial
             .file
@@ -43,7 +43,7 @@ impl ReceivedFile {
 }
 
 impl NewFile for ReceivedFile {
-    type Output = Result<(), TransferError>;
+    type Output = Result<(), ClientError>;
 
     fn file(&self) -> &dyn OpenFile {
         &self.partial.file

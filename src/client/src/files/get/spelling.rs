@@ -16,7 +16,7 @@ use unicode_normalization::UnicodeNormalization as _;
 use zephyrfs_runtime::panics::blocking;
 
 use super::partial::cannot_write;
-use crate::TransferError;
+use crate::ClientError;
 
 /// Paths that differ only in their spelling, in the order of their claims.
 type SimilarPaths = Vec<PathBuf>;
@@ -27,7 +27,7 @@ pub(super) struct ClaimedPaths(Mutex<HashMap<blake3::Hash, Arc<tokio::sync::Mute
 
 impl ClaimedPaths {
     /// Fails if an earlier file of this call has the same place. Files with similar paths wait until the result is dropped.
-    pub(super) async fn claim(&self, path: PathBuf) -> Result<OwnedMutexGuard<SimilarPaths>, TransferError> {
+    pub(super) async fn claim(&self, path: PathBuf) -> Result<OwnedMutexGuard<SimilarPaths>, ClientError> {
         let key = blake3::hash(folded(&path).as_bytes());
         let similar = Arc::clone(self.0.lock().entry(key).or_default());
         let mut similar = similar.lock_owned().await;

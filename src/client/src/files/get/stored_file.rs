@@ -11,7 +11,7 @@ use super::{Downloads, GetOptions, Layout, Reader};
 use crate::files::attributes::Kind;
 use crate::files::budget::{Budget, BudgetSizes};
 use crate::files::no_file;
-use crate::{Files, Moment, TransferError};
+use crate::{ClientError, Files, Moment};
 
 /// One version of a file. It stays readable after the file is replaced, for as long as that version is kept.
 pub struct StoredFile {
@@ -24,12 +24,12 @@ impl Files {
     /// Looks up a file as it is, or as it was.
     ///
     /// # Errors
-    /// `NotFound`, `Unsupported` or `Client`.
-    pub async fn open(&self, id: &str, moment: Option<Moment>) -> Result<StoredFile, TransferError> {
+    /// `NotFound`, `Unsupported` or the error of a request.
+    pub async fn open(&self, id: &str, moment: Option<Moment>) -> Result<StoredFile, ClientError> {
         let downloads = Downloads::new(self, GetOptions::default(), moment);
         let record = downloads.file_to_read(id).await?.ok_or_else(|| no_file(id))?;
         if Kind::of(record.attributes.as_ref()) != Kind::File {
-            return Err(TransferError::Unsupported(format!(
+            return Err(ClientError::Unsupported(format!(
                 "{id} is a folder or a link, and has no content"
             )));
         }
@@ -54,16 +54,16 @@ impl StoredFile {
     /// An id of 64 hex digits is only compared with the content if the range is the whole file.
     ///
     /// # Errors
-    /// `ChunkUnavailable`, `IdMismatch`, `NotFound`, `Io` or `Client`. The output is then incomplete.
+    /// `ChunkUnavailable`, `IdMismatch`, `NotFound`, `Io` or the error of a request. The output is then incomplete.
     pub async fn read(
         &self,
         range: impl RangeBounds<u64>,
         to: &mut (impl AsyncWrite + Unpin),
-    ) -> Result<u64, TransferError> {
+    ) -> Result<u64, ClientError> {
         let range = within(&range, self.layout.size);
         let length = range.end - range.start;
         self.reader.transfer.start(length);
-        let failed = |error| TransferError::io("write the content", error);
+        let failed = |error| ClientError::io("write the content", error);
         let budget = Budget::new(BudgetSizes::PIPE_OUTPUT);
         let mut content = self.reader.stream(Arc::clone(&self.layout), range, &budget);
         while let Some(bytes) = content.try_next().await? {

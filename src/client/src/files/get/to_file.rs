@@ -14,8 +14,7 @@ use super::place::Place;
 use super::reader::{Pace, Reader, Sink};
 use super::receive::{ChunkBuffer, SMALL_CHUNK};
 use super::verifier::Stretch;
-use crate::TransferError;
-use crate::files::DetailedError;
+use crate::ClientError;
 use crate::files::window::{CHUNKS_PER_FILE, IN_MEMORY};
 
 impl Reader {
@@ -28,7 +27,7 @@ impl Reader {
         partial: &Partial,
         old: Option<File>,
         path: &Path,
-    ) -> Result<Vec<u8>, TransferError> {
+    ) -> Result<Vec<u8>, ClientError> {
         let whole = 0..layout.size;
         let is_small = layout.chunks.len() == 1 && layout.size <= SMALL_CHUNK;
         if is_small && partial.resumed == 0 && old.is_none() {
@@ -59,7 +58,7 @@ impl Reader {
         &self,
         chunk: &StoredChunk,
         buffer: B,
-    ) -> Result<B, DetailedError> {
+    ) -> Result<B, ClientError> {
         let share = self.transfer.window.share(chunk.memory_to_fetch()).await?;
         let buffer = self.fetch(chunk, buffer).await?;
         share.finish();
@@ -77,7 +76,7 @@ impl Sink for MemorySink {
         Pace::AnyOrder(1)
     }
 
-    async fn take(&self, reader: &Reader, piece: Piece) -> Result<Vec<u8>, DetailedError> {
+    async fn take(&self, reader: &Reader, piece: Piece) -> Result<Vec<u8>, ClientError> {
         let _slot = reader.transfer.window.slot().await?;
         let content = reader.fetch_within_window(piece.chunk(), Vec::new()).await?;
         reader.transfer.advance(piece.chunk().size);
@@ -89,7 +88,7 @@ impl ChunkBuffer for Vec<u8> {
     const VERIFIED_IN_MEMORY: u64 = u64::MAX;
     const ALWAYS_BLOCKS: bool = false;
 
-    fn write(&mut self, stretch: Stretch<'_>) -> Result<(), DetailedError> {
+    fn write(&mut self, stretch: Stretch<'_>) -> Result<(), ClientError> {
         *self = std::mem::take(stretch.bytes);
         Ok(())
     }
@@ -113,7 +112,7 @@ impl Sink for FileSink {
         Pace::AnyOrder(CHUNKS_PER_FILE)
     }
 
-    async fn take(&self, reader: &Reader, piece: Piece) -> Result<(), DetailedError> {
+    async fn take(&self, reader: &Reader, piece: Piece) -> Result<(), ClientError> {
         let _slot = reader.transfer.window.slot().await?;
         if let Some(place) = self.place_to_fill(&piece).await? {
             reader.fetch_within_window(piece.chunk(), place).await?;
@@ -125,7 +124,7 @@ impl Sink for FileSink {
 
 impl FileSink {
     /// Returns the place of a chunk, unless the chunk needs no transfer.
-    async fn place_to_fill(&self, piece: &Piece) -> Result<Option<Place>, TransferError> {
+    async fn place_to_fill(&self, piece: &Piece) -> Result<Option<Place>, ClientError> {
         let chunk = piece.chunk();
         let place = Place {
             file: Arc::clone(&self.file),
@@ -147,7 +146,7 @@ impl FileSink {
 }
 
 /// Returns the place unless it already has the chunk, or that could be copied from the same place in the `old` file.
-fn reuse(chunk: &StoredChunk, mut place: Place, old: Option<&File>) -> Result<Option<Place>, TransferError> {
+fn reuse(chunk: &StoredChunk, mut place: Place, old: Option<&File>) -> Result<Option<Place>, ClientError> {
     if place.used > 0 && chunk.is_in(&place.file) {
         return Ok(None);
     }
@@ -170,7 +169,7 @@ impl ChunkBuffer for Place {
     const VERIFIED_IN_MEMORY: u64 = IN_MEMORY as u64;
     const ALWAYS_BLOCKS: bool = true;
 
-    fn write(&mut self, stretch: Stretch<'_>) -> Result<(), DetailedError> {
+    fn write(&mut self, stretch: Stretch<'_>) -> Result<(), ClientError> {
         Ok(self.write_at(stretch.offset, stretch.bytes)?)
     }
 }

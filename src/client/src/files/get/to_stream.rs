@@ -16,12 +16,12 @@ use super::layout::{Layout, Piece, StoredChunk};
 use super::reader::{Pace, Reader, Sink, in_task};
 use super::receive::ChunkBuffer;
 use super::verifier::Stretch;
-use crate::files::DetailedError;
+use crate::ClientError;
 use crate::files::budget::{Budget, CHUNK_IN_MEMORY};
 use crate::files::spool::Spool;
 
 /// The verified bytes of a range. They are complete only if the stream ends without an error.
-pub type VerifiedBytes = BoxStream<'static, Result<Bytes, DetailedError>>;
+pub type VerifiedBytes = BoxStream<'static, Result<Bytes, ClientError>>;
 
 struct StreamSink {
     budget: Budget,
@@ -38,7 +38,7 @@ impl Sink for StreamSink {
         Pace::InOrder(self.budget.chunks_ahead(largest_chunk))
     }
 
-    async fn take(&self, reader: &Reader, piece: Piece) -> Result<Arrival, DetailedError> {
+    async fn take(&self, reader: &Reader, piece: Piece) -> Result<Arrival, ClientError> {
         let chunk = piece.chunk();
         let (sender, early) = mpsc::channel(1);
         let is_awaited = Arc::new(AtomicBool::new(false));
@@ -69,11 +69,11 @@ struct Arrival {
     /// Proven content that the consumer has asked for before the end. It closes when the transfer ends.
     early: mpsc::Receiver<Spool>,
     is_awaited: Arc<AtomicBool>,
-    rest: BoxFuture<'static, Result<Spool, DetailedError>>,
+    rest: BoxFuture<'static, Result<Spool, ClientError>>,
 }
 
 impl Arrival {
-    fn into_stream(self) -> impl Stream<Item = Result<Spool, DetailedError>> + Send {
+    fn into_stream(self) -> impl Stream<Item = Result<Spool, ClientError>> + Send {
         stream::unfold(Some(self), |arrival| async move {
             let mut arrival = arrival?;
             arrival.is_awaited.store(true, Ordering::Relaxed);
@@ -116,7 +116,7 @@ impl SpoolBuffer {
         self.wanted.start + self.spool.size()..self.wanted.end
     }
 
-    fn append(&mut self, Stretch { offset, bytes }: Stretch<'_>) -> Result<(), DetailedError> {
+    fn append(&mut self, Stretch { offset, bytes }: Stretch<'_>) -> Result<(), ClientError> {
         let lacking = self.lacking();
         let end = lacking.end.saturating_sub(offset).min(bytes.len() as u64);
         let start = lacking.start.saturating_sub(offset).min(end);
@@ -131,12 +131,12 @@ impl ChunkBuffer for SpoolBuffer {
     // A small chunk fits in the last block of a spool.
     const ALWAYS_BLOCKS: bool = false;
 
-    fn write(&mut self, stretch: Stretch<'_>) -> Result<(), DetailedError> {
+    fn write(&mut self, stretch: Stretch<'_>) -> Result<(), ClientError> {
         self.has_unproven = true;
         self.append(stretch)
     }
 
-    fn write_proven(&mut self, stretch: Stretch<'_>) -> Result<(), DetailedError> {
+    fn write_proven(&mut self, stretch: Stretch<'_>) -> Result<(), ClientError> {
         self.append(stretch)?;
         if let Some(consumer) = &self.consumer
             && let Ok(slot) = consumer.sender.try_reserve()
@@ -201,7 +201,7 @@ impl Reader {
         chunk: &StoredChunk,
         wanted: Range<u64>,
         budget: &Budget,
-    ) -> Result<Spool, DetailedError> {
+    ) -> Result<Spool, ClientError> {
         let filled = self
             .fetch(chunk, SpoolBuffer::new(budget, chunk.size, wanted))
             .await?;
@@ -211,12 +211,12 @@ impl Reader {
 
 /// Passes on the chunks of a file with `size` bytes. The last one follows only if the check succeeds.
 fn with_id_check(
-    chunks: BoxStream<'static, Result<Spool, DetailedError>>,
+    chunks: BoxStream<'static, Result<Spool, ClientError>>,
     id_check: IdCheck,
     size: u64,
-) -> BoxStream<'static, Result<Spool, DetailedError>> {
+) -> BoxStream<'static, Result<Spool, ClientError>> {
     struct Checking {
-        chunks: BoxStream<'static, Result<Spool, DetailedError>>,
+        chunks: BoxStream<'static, Result<Spool, ClientError>>,
         id_check: IdCheck,
         remaining: u64,
     }

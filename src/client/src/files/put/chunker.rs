@@ -9,7 +9,7 @@ use zephyrfs_proto::coordinator::UploadLimits;
 
 use crate::files::boundaries::SPREAD;
 use crate::files::budget::SEGMENT_IN_MEMORY;
-use crate::{MAX_CHUNK, TransferError};
+use crate::{ClientError, MAX_CHUNK};
 
 /// The first chunks of every schedule have this size, so that all sources share the copies of most files.
 pub(super) const USUAL_CHUNK: u64 = 4 << 20;
@@ -129,7 +129,7 @@ impl Chunker {
         chosen: Option<u64>,
         is_content_defined: bool,
         limits: &UploadLimits,
-    ) -> Result<Self, TransferError> {
+    ) -> Result<Self, ClientError> {
         let chunker = Self {
             density: if is_content_defined { SPREAD } else { 1 },
             ..Self::new(Schedule::File { size }, chosen, limits)
@@ -137,14 +137,14 @@ impl Chunker {
         let in_largest_chunks = chunker.max_chunk_size.saturating_mul(chunker.max_chunks);
         let max_size = limits.max_file_size.unsigned_abs().min(in_largest_chunks);
         if size > max_size {
-            return Err(TransferError::Rejected(format!(
+            return Err(ClientError::Refused(format!(
                 "{} has {size} bytes, but its quota or the limits of the coordinator allow only {max_size}",
                 path.display()
             )));
         }
         let min_chunk_size = size.saturating_mul(chunker.density).div_ceil(chunker.max_chunks);
         if chosen.is_some_and(|chosen| chosen < min_chunk_size) {
-            return Err(TransferError::TooManyChunks {
+            return Err(ClientError::TooManyChunks {
                 path: path.to_owned(),
                 min_chunk_size,
             });
@@ -186,16 +186,16 @@ impl Chunker {
     ///
     /// # Errors
     /// If a pipe has more chunks than a file may have. Its user can choose larger ones.
-    pub(super) fn advance(&mut self, bytes: u64) -> Result<(), TransferError> {
+    pub(super) fn advance(&mut self, bytes: u64) -> Result<(), ClientError> {
         self.advance_by(bytes, bytes.div_ceil(self.next_cut().chunk_size))
     }
 
     /// Like [`Self::advance`], for a segment whose chunks may differ in size.
-    pub(super) fn advance_by(&mut self, bytes: u64, chunks: u64) -> Result<(), TransferError> {
+    pub(super) fn advance_by(&mut self, bytes: u64, chunks: u64) -> Result<(), ClientError> {
         self.chunks += chunks;
         self.bytes += bytes;
         if self.schedule == Schedule::Pipe && self.chunks > self.max_chunks {
-            return Err(TransferError::Rejected(format!(
+            return Err(ClientError::Refused(format!(
                 "the input has more than {} chunks; use larger ones",
                 self.max_chunks
             )));
@@ -229,7 +229,7 @@ impl Chunker {
 mod tests {
     use itertools::Itertools as _;
 
-    use super::{Chunker, MAX_BODY_FILE, Schedule, TransferError, UploadLimits};
+    use super::{Chunker, ClientError, MAX_BODY_FILE, Schedule, UploadLimits};
 
     const KIB: u64 = 1 << 10;
     const MIB: u64 = 1 << 20;
@@ -342,22 +342,19 @@ mod tests {
     #[test]
     fn content_that_the_coordinator_would_refuse_is_not_cut() {
         let file = |size, chosen| Chunker::for_file("f".as_ref(), size, chosen, false, &default_limits());
-        assert!(matches!(file(1 << 50, None), Err(TransferError::Rejected(_))));
+        assert!(matches!(file(1 << 50, None), Err(ClientError::Refused(_))));
         assert!(matches!(
             file(MIB, Some(1)),
-            Err(TransferError::TooManyChunks {
+            Err(ClientError::TooManyChunks {
                 min_chunk_size: 32,
                 ..
             })
         ));
         let content_defined =
             Chunker::for_file("f".as_ref(), 60 * GIB, Some(4 << 20), true, &default_limits());
-        assert!(matches!(
-            content_defined,
-            Err(TransferError::TooManyChunks { .. })
-        ));
+        assert!(matches!(content_defined, Err(ClientError::TooManyChunks { .. })));
         let mut pipe = Chunker::new(Schedule::Pipe, Some(10), &limits(4, GIB));
         pipe.advance(40).unwrap();
-        assert!(matches!(pipe.advance(1), Err(TransferError::Rejected(_))));
+        assert!(matches!(pipe.advance(1), Err(ClientError::Refused(_))));
     }
 }

@@ -14,7 +14,7 @@ use zephyrfs_proto::coordinator::FileAttributes;
 use zephyrfs_runtime::panics::blocking;
 
 use super::local_files::{LocalFile, Source};
-use crate::TransferError;
+use crate::ClientError;
 use crate::files::attributes::Kind;
 use crate::files::chunking::{self, Appends, Chunk, ChunkFormat, ChunkedFile};
 use crate::files::keys::{content_size, file_hash};
@@ -44,7 +44,7 @@ pub(super) struct HashedFile {
 
 impl HashedFile {
     /// Reads a file and hashes its chunks. It blocks.
-    pub(super) fn read(file: LocalFile, format: ChunkFormat<'_>) -> Result<Self, TransferError> {
+    pub(super) fn read(file: LocalFile, format: ChunkFormat<'_>) -> Result<Self, ClientError> {
         // Folders and links have no content to encrypt.
         let key = if file.kind() == Kind::File {
             format.key
@@ -72,7 +72,7 @@ impl HashedFile {
         content: &Spool,
         format: ChunkFormat<'_>,
         stream: &mut blake3::Hasher,
-    ) -> Result<Self, TransferError> {
+    ) -> Result<Self, ClientError> {
         let file = LocalFile {
             path: id.into(),
             source: Source::Memory(Bytes::new()),
@@ -168,14 +168,14 @@ impl HashedFile {
     }
 
     /// Reads a small chunk again.
-    pub(super) async fn bytes(&self, position: usize) -> Result<Bytes, TransferError> {
+    pub(super) async fn bytes(&self, position: usize) -> Result<Bytes, ClientError> {
         let mut slices = pin!(self.slices_of(position, self.chunks[position].size));
         let whole = slices.next().await.unwrap_or(Ok(Bytes::new()));
         whole.map_err(|error| self.unreadable(error))
     }
 
     /// Checks that a chunk still has its content.
-    pub(super) async fn check(&self, position: usize) -> Result<(), TransferError> {
+    pub(super) async fn check(&self, position: usize) -> Result<(), ClientError> {
         let mut slices = pin!(self.stream(position));
         let mut hasher = blake3::Hasher::new();
         while let Some(slice) = slices.next().await {
@@ -188,15 +188,15 @@ impl HashedFile {
         }
     }
 
-    fn unreadable(&self, error: io::Error) -> TransferError {
+    fn unreadable(&self, error: io::Error) -> ClientError {
         if error.kind() == io::ErrorKind::UnexpectedEof {
             return self.changed("it is shorter now");
         }
-        TransferError::io(format!("read {} again", self.path.display()), error)
+        ClientError::io(format!("read {} again", self.path.display()), error)
     }
 
-    fn changed(&self, change: &str) -> TransferError {
-        TransferError::Changed {
+    fn changed(&self, change: &str) -> ClientError {
+        ClientError::Changed {
             path: self.path.clone(),
             step: "stored",
             change: change.to_owned(),
@@ -209,7 +209,7 @@ fn read_entry(
     path: &Path,
     kind: Kind,
     format: ChunkFormat<'_>,
-) -> Result<(ChunkedFile, FileAttributes), TransferError> {
+) -> Result<(ChunkedFile, FileAttributes), ClientError> {
     let unreadable = |error| chunking::cannot_read(path, error);
     let empty = |hash| ChunkedFile {
         size: 0,

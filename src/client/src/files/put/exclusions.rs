@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use glob::{MatchOptions, Pattern};
 
-use crate::TransferError;
+use crate::ClientError;
 
 const OPTIONS: MatchOptions = MatchOptions {
     case_sensitive: true,
@@ -35,7 +35,7 @@ impl Exclusions {
     ///
     /// # Errors
     /// `Invalid`.
-    pub fn new(patterns: impl IntoIterator<Item: AsRef<str>>) -> Result<Self, TransferError> {
+    pub fn new(patterns: impl IntoIterator<Item: AsRef<str>>) -> Result<Self, ClientError> {
         let parse = |text: &str| {
             let rule = text.strip_prefix("- ").unwrap_or(text);
             let rule = rule
@@ -48,7 +48,7 @@ impl Exclusions {
                 None => format!("**/{path}"),
             };
             let invalid =
-                |problem: &str| TransferError::Invalid(format!("the pattern {text:?} is invalid: {problem}"));
+                |problem: &str| ClientError::Invalid(format!("the pattern {text:?} is invalid: {problem}"));
             if path.is_empty() {
                 return Err(invalid("it has no name"));
             }

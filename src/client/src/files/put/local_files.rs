@@ -10,7 +10,7 @@ use bytes::Bytes;
 use walkdir::WalkDir;
 
 use super::Exclusions;
-use crate::TransferError;
+use crate::ClientError;
 use crate::files::attributes::Kind;
 use crate::files::budget::{Budget, BudgetSizes};
 use crate::files::chunking;
@@ -79,7 +79,7 @@ pub struct LocalFiles {
     pub(super) folders: Vec<LocalFolder>,
     pub(super) files: Vec<LocalFile>,
     /// Entries of folders that could not be read.
-    pub(super) failures: Vec<(String, TransferError)>,
+    pub(super) failures: Vec<(String, ClientError)>,
     /// Devices, pipes, sockets and incomplete downloads, which are not stored.
     pub skipped: Vec<PathBuf>,
     /// See [`Self::with_literal_id`].
@@ -115,11 +115,11 @@ impl LocalFiles {
     ///
     /// # Errors
     /// `Io`.
-    pub fn from_reader(reader: impl Read, id: Option<&str>) -> Result<Self, TransferError> {
+    pub fn from_reader(reader: impl Read, id: Option<&str>) -> Result<Self, ClientError> {
         let mut content = Spool::new(&Budget::new(BudgetSizes::COMMAND), u64::MAX);
         if let Err(error) = io::copy(&mut BufReader::with_capacity(READ_SIZE, reader), &mut content) {
             let action = format!("copy the input to {} (TMPDIR)", std::env::temp_dir().display());
-            return Err(TransferError::io(action, error));
+            return Err(ClientError::io(action, error));
         }
         Ok(Self::spooled(content, id))
     }
@@ -140,7 +140,7 @@ impl LocalFiles {
     ///
     /// # Errors
     /// `Io` or `UnnamedFolder`. Entries of a folder that cannot be read fail when it is stored.
-    pub fn find(path: &Path, id: Option<&str>) -> Result<Self, TransferError> {
+    pub fn find(path: &Path, id: Option<&str>) -> Result<Self, ClientError> {
         Self::find_except(path, id, &Exclusions::default()).map(Self::with_literal_id)
     }
 
@@ -148,7 +148,7 @@ impl LocalFiles {
     ///
     /// # Errors
     /// As [`Self::find`].
-    pub fn find_for(path: &Path, folder: &str, exclusions: &Exclusions) -> Result<Self, TransferError> {
+    pub fn find_for(path: &Path, folder: &str, exclusions: &Exclusions) -> Result<Self, ClientError> {
         Self::find_except(path, Some(&format!("{folder}{}", own_name(path)?)), exclusions)
     }
 
@@ -156,11 +156,7 @@ impl LocalFiles {
     ///
     /// # Errors
     /// As [`Self::find`].
-    pub fn find_except(
-        path: &Path,
-        id: Option<&str>,
-        exclusions: &Exclusions,
-    ) -> Result<Self, TransferError> {
+    pub fn find_except(path: &Path, id: Option<&str>, exclusions: &Exclusions) -> Result<Self, ClientError> {
         let metadata = fs::metadata(path).map_err(|error| chunking::cannot_read(path, error))?;
         if !metadata.is_dir() {
             return Ok(Self::single(
@@ -258,8 +254,8 @@ impl LocalFiles {
     /// # Errors
     /// `Invalid` if two of them would be stored under the same id.
     pub fn combine(
-        all: impl IntoIterator<Item = (PathBuf, Result<Self, TransferError>)>,
-    ) -> Result<Self, TransferError> {
+        all: impl IntoIterator<Item = (PathBuf, Result<Self, ClientError>)>,
+    ) -> Result<Self, ClientError> {
         let mut combined = Self::default();
         let mut ids = BTreeSet::new();
         for (path, found) in all {
@@ -270,7 +266,7 @@ impl LocalFiles {
             if let Some(id) = found.files.first().and_then(|top| top.id.as_deref())
                 && !ids.insert(prefix_of(id))
             {
-                return Err(TransferError::Invalid(format!(
+                return Err(ClientError::Invalid(format!(
                     "{} and an earlier path would both be stored as {id}; store them separately",
                     path.display()
                 )));
@@ -291,14 +287,14 @@ impl LocalFiles {
     }
 }
 
-fn own_name(path: &Path) -> Result<String, TransferError> {
+fn own_name(path: &Path) -> Result<String, ClientError> {
     name_of(path, Path::new(&std::env::var_os("PWD").unwrap_or_default()))
 }
 
 /// Returns the name by which the user knows a folder. `current` is the working directory as the shell shows it.
 ///
 /// A link keeps its own name, because that of its target could be the name of another stored folder.
-fn name_of(folder: &Path, current: &Path) -> Result<String, TransferError> {
+fn name_of(folder: &Path, current: &Path) -> Result<String, ClientError> {
     let real = fs::canonicalize(folder).map_err(|error| chunking::cannot_read(folder, error))?;
     let typed = current.join(folder);
     // For `.` and `..`: the nearest path that is the same folder. So a wrong `current` does no harm.
@@ -306,7 +302,7 @@ fn name_of(folder: &Path, current: &Path) -> Result<String, TransferError> {
     let known = || typed.ancestors().filter(is_same).find_map(Path::file_name);
     let name = folder.file_name().or_else(known).or(real.file_name());
     let name = name.map(escape);
-    name.ok_or_else(|| TransferError::UnnamedFolder(folder.to_owned()))
+    name.ok_or_else(|| ClientError::UnnamedFolder(folder.to_owned()))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
 use super::content::HashedFile;
 use super::local_files::{LocalFiles, LocalFolder};
 use super::writer::Writer;
-use crate::TransferError;
+use crate::ClientError;
 use crate::api::FolderQuery;
 use crate::files::attributes::Kind;
 use crate::files::folders::{Entry, REQUESTS};
@@ -24,7 +24,7 @@ pub(super) struct Comparison {
     /// Entries that exist on both sides and have all their copies.
     pub(super) healthy: HashMap<String, Healthy>,
     /// A failure for each name that is already stored as both a file and a folder.
-    pub(super) clashes: Vec<(String, TransferError)>,
+    pub(super) clashes: Vec<(String, ClientError)>,
     pub(super) notices: Vec<String>,
 }
 
@@ -51,36 +51,6 @@ impl Healthy {
     pub(super) fn needs_write(&self, file: &HashedFile) -> bool {
         self.expires || self.attributes != file.attributes
     }
-}
-
-/// Passes the entries below a prefix to `visit`. Older coordinators do not tell their health.
-async fn visit_stored(
-    transfer: &Transfer,
-    prefix: &str,
-    mut visit: impl FnMut(FileSummary, FolderEntry),
-) -> Result<(), TransferError> {
-    let mut last = String::new();
-    let note = |file: FileSummary, entry| {
-        last.clone_from(&file.file_id);
-        visit(file, entry);
-    };
-    let query = FolderQuery {
-        prefix,
-        with_copies: true,
-        ..FolderQuery::default()
-    };
-    match transfer.browse(query, note).await {
-        Ok(_) => return Ok(()),
-        Err(error) if error.is_unknown_route() => {}
-        Err(error) => return Err(error.into()),
-    }
-    let mut entries = transfer.api.entries(prefix).items();
-    while let Some(file) = entries.try_next().await? {
-        if file.file_id > last {
-            visit(file, FolderEntry::default());
-        }
-    }
-    Ok(())
 }
 
 /// Finds the names that are both a file and a folder, in ids that arrive in ascending order.
@@ -131,18 +101,23 @@ struct StoredFolder {
     encrypted_extra: BTreeSet<String>,
     double_names: DoubleNames,
     key_notice: Option<String>,
-    refusal: Option<TransferError>,
+    refusal: Option<ClientError>,
 }
 
 impl Comparing<'_> {
-    async fn compare_folder(&mut self, folder: &LocalFolder) -> Result<(), TransferError> {
+    async fn compare_folder(&mut self, folder: &LocalFolder) -> Result<(), ClientError> {
         let writer = self.writer;
         let Writer {
             transfer, options, ..
         } = writer;
         let mut stored = StoredFolder::default();
         let sort = |file, entry: FolderEntry| self.sort(folder, file, &entry, &mut stored);
-        visit_stored(transfer, &folder.prefix, sort).await?;
+        let query = FolderQuery {
+            prefix: &folder.prefix,
+            with_copies: true,
+            ..FolderQuery::default()
+        };
+        transfer.browse(query, sort).await?;
         if let Some(refusal) = stored.refusal {
             return Err(refusal);
         }
@@ -154,7 +129,7 @@ impl Comparing<'_> {
         // A new disk has this folder.
         let is_empty = local_names.clone().all(|name| name == "lost+found/");
         if !stored.extra.is_empty() && is_empty {
-            return Err(TransferError::Invalid(format!(
+            return Err(ClientError::Invalid(format!(
                 "the local folder for {id} is empty, as if its disk were not mounted; to empty the stored one, delete it"
             )));
         }
@@ -223,7 +198,7 @@ impl Comparing<'_> {
     }
 
     /// Returns the stored files that have the name of this folder or of one around it, if that folder is stored too.
-    async fn double_names_above(&self, prefix: &str) -> Result<Vec<String>, TransferError> {
+    async fn double_names_above(&self, prefix: &str) -> Result<Vec<String>, ClientError> {
         let api = &self.writer.transfer.api;
         let mut names = Vec::new();
         for (slash, _) in prefix.match_indices('/') {
@@ -261,7 +236,7 @@ impl Comparing<'_> {
             );
             let is_local = self.local_ids.contains(name.as_str()) || self.has_local_folder(&name);
             if is_local || spared_names.contains(&name) {
-                self.result.clashes.push((name, TransferError::Rejected(problem)));
+                self.result.clashes.push((name, ClientError::Refused(problem)));
             } else {
                 self.result.notices.push(problem);
             }
@@ -280,7 +255,7 @@ impl Comparing<'_> {
 ///
 /// Local entries that would begin a clash with a stored one are turned into failures. In a mirror, stored ones that are about to be
 /// deleted do not count.
-pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<Comparison, TransferError> {
+pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<Comparison, ClientError> {
     let transfer = &writer.transfer;
     let named = named_ids(local);
     if writer.options.keep_encrypted {
@@ -349,7 +324,7 @@ pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<C
 }
 
 /// Returns a notice for each encrypted folder that gets a new file or folder without its key.
-async fn key_notices(transfer: &Transfer, named: &[String]) -> Result<Vec<String>, TransferError> {
+async fn key_notices(transfer: &Transfer, named: &[String]) -> Result<Vec<String>, ClientError> {
     let mut folders = BTreeSet::new();
     for id in named {
         // A folder that is stored already is judged by its own files.

@@ -8,7 +8,6 @@ mod mirror;
 mod parts;
 mod pipe;
 mod pipeline;
-mod registration;
 mod renewal;
 mod requests;
 mod retry;
@@ -27,9 +26,9 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::attributes::Kind;
 use super::folders::count_files;
-use super::{Files, Outcome, Report, TransferError};
+use super::{Files, Outcome, Report};
+use crate::ClientError;
 pub use chunker::{MAX_BODY_FILE, Schedule};
 pub use exclusions::Exclusions;
 pub use local_files::LocalFiles;
@@ -40,7 +39,7 @@ pub use rotation::RotateOptions;
 pub use small::MAX_SMALL_FILE;
 pub use stream::{Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamWriter};
 use writer::Writer;
-pub(super) use writer::{limits, require_compositions};
+pub(super) use writer::limits;
 
 /// Options for storing files.
 #[derive(Debug, Clone)]
@@ -124,15 +123,15 @@ impl Files {
         id: &str,
         content: Bytes,
         options: &PutOptions,
-    ) -> Result<StoredFiles, TransferError> {
+    ) -> Result<StoredFiles, ClientError> {
         self.put(LocalFiles::in_memory(id, content), options).await
     }
 
     /// Like [`Self::store`], with a short result.
     ///
     /// # Errors
-    /// Any [`TransferError`]; for a folder `Incomplete`, after all files were tried.
-    pub async fn put(&self, local: LocalFiles, options: &PutOptions) -> Result<StoredFiles, TransferError> {
+    /// Any [`ClientError`]; for a folder `Incomplete`, after all files were tried.
+    pub async fn put(&self, local: LocalFiles, options: &PutOptions) -> Result<StoredFiles, ClientError> {
         let options = StoreOptions {
             durability: Some(options.durability),
             chunk_size: options.chunk_size,
@@ -156,7 +155,7 @@ impl Files {
                 let (_path, error) = report.failures.remove(0);
                 Err(error)
             }
-            failed => Err(TransferError::Incomplete {
+            failed => Err(ClientError::Incomplete {
                 total: files + failed,
                 failures: report.failures,
             }),
@@ -167,12 +166,8 @@ impl Files {
     /// safe, and sends only what is missing.
     ///
     /// # Errors
-    /// `Invalid` or `Client` if nothing was tried. The report has the failures of single files.
-    pub async fn store(
-        &self,
-        mut local: LocalFiles,
-        options: &StoreOptions,
-    ) -> Result<Report, TransferError> {
+    /// `Invalid` or the error of a request if nothing was tried. The report has the failures of single files.
+    pub async fn store(&self, mut local: LocalFiles, options: &StoreOptions) -> Result<Report, ClientError> {
         if let Some(report) = Box::pin(self.store_small(&local, options)).await? {
             return Ok(report);
         }
@@ -199,9 +194,6 @@ impl Files {
         for path in &local.skipped {
             report.add(path.display().to_string(), 0, Outcome::Skipped);
         }
-        if !writer.stores_attributes() {
-            keep_only_files(&mut local, &mut report);
-        }
 
         transfer.start(local.files.iter().map(|file| file.size).sum());
         Box::pin(pipeline::store_all(&writer, local.files, &healthy, &mut report)).await;
@@ -221,35 +213,23 @@ impl Files {
 }
 
 /// Refuses a mirror that would delete too many files. A dry run only says so.
-fn check_deletions(count: usize, options: &StoreOptions, report: &mut Report) -> Result<(), TransferError> {
+fn check_deletions(count: usize, options: &StoreOptions, report: &mut Report) -> Result<(), ClientError> {
     if let Some(max) = options.max_delete
         && count > max
     {
         let refusal = format!("the mirror would delete {count} files, more than the limit of {max}");
         if !options.dry_run {
-            return Err(TransferError::Rejected(refusal + "; nothing was changed"));
+            return Err(ClientError::Refused(refusal + "; nothing was changed"));
         }
         report.notices.push(refusal);
     }
     Ok(())
 }
 
-/// Leaves out the links and folders, for a cluster that cannot store them.
-fn keep_only_files(local: &mut LocalFiles, report: &mut Report) {
-    let notice = "the cluster is not upgraded yet: links, empty folders, times and modes are not stored, \
-                  and replaced files cannot be restored";
-    report.notices.push(notice.to_owned());
-    for link in local.files.iter().filter(|file| file.kind() == Kind::Link) {
-        report.add(link.path.display().to_string(), 0, Outcome::Skipped);
-    }
-    local.files.retain(|file| file.kind() == Kind::File);
-}
-
 /// Returns true if a file of a folder was deleted after it had been found. Its stored version stays. Unlike other failures, this
 /// says nothing about the other files, so a mirror may still delete.
-fn has_vanished(path: &Path, error: &TransferError, folders: &[LocalFolder]) -> bool {
-    let is_missing =
-        matches!(error, TransferError::Io { source, .. } if source.kind() == ErrorKind::NotFound);
+fn has_vanished(path: &Path, error: &ClientError, folders: &[LocalFolder]) -> bool {
+    let is_missing = matches!(error, ClientError::Io { source, .. } if source.kind() == ErrorKind::NotFound);
     let Some(parent) = path.parent() else {
         return false;
     };

@@ -16,13 +16,12 @@ use super::retry::RETRY_DELAY;
 use super::stream::{Ending, Product};
 use super::upload::{MAX_RECOMMITS, Upload};
 use super::writer::Writer;
-use crate::files::DetailedError;
 use crate::files::budget::{Budget, BudgetSizes};
 use crate::files::chunking::Chunk;
 use crate::files::chunking::ChunkFormat;
 use crate::files::get::{ChunkOwner, Reader, StoredChunk};
 use crate::files::keys::{content_size, file_hash};
-use crate::{ApiError, Outcome, StatusCode};
+use crate::{ClientError, Outcome, StatusCode};
 
 /// Chunks whose copies one request looks up.
 const CHUNKS_PER_LOOKUP: usize = 1_000;
@@ -68,7 +67,7 @@ impl<'w> Parts<'w> {
     }
 
     /// Waits for `work`, and keeps the parts from expiring meanwhile.
-    pub(super) async fn keep_alive<T>(&mut self, work: impl Future<Output = T>) -> Result<T, DetailedError> {
+    pub(super) async fn keep_alive<T>(&mut self, work: impl Future<Output = T>) -> Result<T, ClientError> {
         let writer = self.writer;
         let file_id = self.file_id;
         let parts = &self.parts;
@@ -87,7 +86,7 @@ impl<'w> Parts<'w> {
     }
 
     /// Adds a segment that is not the last one.
-    pub(super) async fn append(&mut self, segment: HashedFile) -> Result<(), DetailedError> {
+    pub(super) async fn append(&mut self, segment: HashedFile) -> Result<(), ClientError> {
         let mut first_joined = self.parts.len();
         let mut segments = 1;
         while first_joined > 0 && self.parts[first_joined - 1].segments <= segments {
@@ -119,7 +118,7 @@ impl<'w> Parts<'w> {
         segment: HashedFile,
         hash: blake3::Hash,
         ending: Ending,
-    ) -> Result<Outcome, DetailedError> {
+    ) -> Result<Outcome, ClientError> {
         self.finish_with(Upload::new(self.writer, segment), hash, ending)
             .await
     }
@@ -130,11 +129,9 @@ impl<'w> Parts<'w> {
         segment: Upload<'w>,
         hash: blake3::Hash,
         ending: Ending,
-    ) -> Result<Outcome, DetailedError> {
+    ) -> Result<Outcome, ClientError> {
         let earlier_chunks = self.parts.iter().flat_map(|part| &part.chunks);
         let all_chunks = earlier_chunks.chain(segment.file.chunks.iter());
-        // Older coordinators refuse these fields.
-        let can_keep = self.writer.limits.can_keep_attributes;
         let request = ComposeFileRequest {
             part: match ending.product {
                 Product::File => String::new(),
@@ -144,9 +141,9 @@ impl<'w> Parts<'w> {
             replaces: ending.condition.into_field(),
             content_type: ending.content_type,
             metadata: ending.metadata,
-            merge_metadata: ending.merges_metadata && can_keep,
+            merge_metadata: ending.merges_metadata,
             // A stream has no mode or time of its own.
-            keep_attributes: can_keep,
+            keep_attributes: true,
             ..join_request(self.writer, self.file_id, &self.parts)
         };
         let outcome = self.join(segment, request, true).await?;
@@ -167,7 +164,7 @@ impl<'w> Parts<'w> {
         mut upload: Upload<'w>,
         request: ComposeFileRequest,
         is_last: bool,
-    ) -> Result<Outcome, DetailedError> {
+    ) -> Result<Outcome, ClientError> {
         let result = self.send_and_join(&mut upload, request, is_last).await;
         if result.is_err() {
             upload.abort().await;
@@ -180,7 +177,7 @@ impl<'w> Parts<'w> {
         upload: &mut Upload<'w>,
         mut request: ComposeFileRequest,
         is_last: bool,
-    ) -> Result<Outcome, DetailedError> {
+    ) -> Result<Outcome, ClientError> {
         upload.ask_for_vouchers();
         self.send(upload).await?;
         let mut recommits = 0;
@@ -204,7 +201,7 @@ impl<'w> Parts<'w> {
         }
     }
 
-    async fn send(&mut self, upload: &mut Upload<'w>) -> Result<(), DetailedError> {
+    async fn send(&mut self, upload: &mut Upload<'w>) -> Result<(), ClientError> {
         if upload.plan.upload_id.is_empty() {
             // Two streams may have equal segments, and the first one to join its segment would end the upload of the other.
             upload.set_apart();
@@ -214,7 +211,7 @@ impl<'w> Parts<'w> {
     }
 
     /// Replaces the copies that the parts have lost since they were sent. The content is gone from here, so it is read back.
-    async fn heal(&mut self, last_segment: &HashedFile) -> Result<(), DetailedError> {
+    async fn heal(&mut self, last_segment: &HashedFile) -> Result<(), ClientError> {
         let weak_chunks = self.find_weak_chunks(last_segment).await?;
         for weak in weak_chunks {
             let segment = self
@@ -231,7 +228,7 @@ impl<'w> Parts<'w> {
 
     /// Only the plan of an upload tells which copies a commit would count. So this begins uploads of the parts' chunks, and
     /// aborts them at once.
-    async fn find_weak_chunks(&self, last_segment: &HashedFile) -> Result<Vec<WeakChunk>, DetailedError> {
+    async fn find_weak_chunks(&self, last_segment: &HashedFile) -> Result<Vec<WeakChunk>, ClientError> {
         let writer = self.writer;
         let mut weak_chunks = Vec::new();
         for part in &self.parts {
@@ -260,7 +257,7 @@ impl<'w> Parts<'w> {
 }
 
 /// Returns true if a composition may have been refused because it lacks copies or receipts.
-fn may_lack_copies(error: &ApiError) -> bool {
+fn may_lack_copies(error: &ClientError) -> bool {
     matches!(error.status(), Some(StatusCode::CONFLICT | StatusCode::FORBIDDEN))
 }
 
@@ -287,7 +284,7 @@ fn join_request(writer: &Writer, file_id: &str, parts: &[Part]) -> ComposeFileRe
 }
 
 /// Reads a chunk of a part from its remaining holders, and returns it as a segment.
-async fn read_back(writer: &Writer, file_id: &str, weak: WeakChunk) -> Result<HashedFile, DetailedError> {
+async fn read_back(writer: &Writer, file_id: &str, weak: WeakChunk) -> Result<HashedFile, ClientError> {
     let key = writer.key().cloned();
     let size = content_size(key.as_ref(), weak.chunk.size);
     let stored = StoredChunk {

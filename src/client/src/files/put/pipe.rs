@@ -8,11 +8,10 @@ use super::chunker::Schedule;
 use super::stream::{Ending, Segment, StreamSource, StreamWriter};
 use super::writer::Writer;
 use super::{LocalFiles, StoreOptions};
-use crate::files::DetailedError;
 use crate::files::budget::{Budget, BudgetSizes};
 use crate::files::rules::folder_of;
 use crate::files::spool::Spool;
-use crate::{Files, Report, TransferError};
+use crate::{ClientError, Files, Report};
 
 /// A reader as the source of a stream.
 struct Pipe<R> {
@@ -24,10 +23,14 @@ struct Pipe<R> {
 }
 
 impl<R: AsyncRead + Unpin> StreamSource for Pipe<R> {
-    type Error = DetailedError;
+    type Error = ClientError;
+
+    fn upload_failed(error: ClientError) -> ClientError {
+        error
+    }
 
     /// A full segment is returned at once, because the pipe may pause for a long time. So the last one can be empty.
-    async fn next_segment(&mut self, size: u64) -> Result<Segment, DetailedError> {
+    async fn next_segment(&mut self, size: u64) -> Result<Segment, ClientError> {
         let mut content = Spool::new(&self.budget, size);
         while content.size() < size {
             let length = content.read_from(&mut self.reader, size - content.size()).await?;
@@ -41,7 +44,7 @@ impl<R: AsyncRead + Unpin> StreamSource for Pipe<R> {
                     "the input is longer than the {} bytes that its quota or the limits of the coordinator allow",
                     self.max_size
                 );
-                return Err(TransferError::Rejected(reason).into());
+                return Err(ClientError::Refused(reason));
             }
         }
         Ok(Segment {
@@ -59,7 +62,7 @@ impl LocalFiles {
     pub async fn from_async_reader(
         reader: impl AsyncRead + Unpin,
         id: Option<&str>,
-    ) -> Result<Self, TransferError> {
+    ) -> Result<Self, ClientError> {
         let mut pipe = Pipe {
             reader,
             budget: Budget::new(BudgetSizes::COMMAND),
@@ -74,17 +77,16 @@ impl LocalFiles {
 impl Files {
     /// Stores all that a reader yields. The file appears only once the reader has ended without an error.
     ///
-    /// It holds two segments of 16 MiB. A temporary file takes larger chunks, and the whole input in a dry run or before data
-    /// version 15.
+    /// It holds two segments of 16 MiB. A temporary file takes larger chunks, and the whole input in a dry run.
     ///
     /// # Errors
-    /// `Invalid`, `Rejected`, `Io` or `Client` if nothing was sent. The report has a later failure.
+    /// `Invalid`, `Refused`, `Io` or the error of a request if nothing was sent. The report has a later failure.
     pub async fn put_stream(
         &self,
         id: &str,
         reader: impl AsyncRead + Unpin,
         options: &StoreOptions,
-    ) -> Result<Report, TransferError> {
+    ) -> Result<Report, ClientError> {
         let writer = Writer::new(self, options, Some(id)).await?;
         if writer.options.keep_encrypted {
             writer.transfer.require_plain(id).await?;
@@ -96,7 +98,7 @@ impl Files {
             size: 0,
             max_size: writer.limits.max_file_size.unsigned_abs(),
         };
-        if options.dry_run || !writer.limits.can_compose {
+        if options.dry_run {
             let whole = pipe.next_segment(u64::MAX).await?;
             let local = LocalFiles::spooled(whole.content, Some(id)).with_literal_id();
             return Box::pin(self.store(local, options)).await;
@@ -121,7 +123,7 @@ impl Files {
                 report.has_misleading_id = blake3::Hash::from_hex(id).is_ok_and(|named| named != stored.hash);
                 report.add(id.to_owned(), stored.size, stored.outcome);
             }
-            Err(error) => report.failures.push((id.to_owned(), error.into())),
+            Err(error) => report.failures.push((id.to_owned(), error)),
         }
         report.sent = stream.writer.sent.load(Ordering::Relaxed);
         Ok(report)

@@ -18,16 +18,14 @@ use zephyrfs_runtime::panics::blocking;
 
 use super::chunker::Chunker;
 use super::content::HashedFile;
-use super::local_files::{LocalFile, Source};
+use super::local_files::LocalFile;
 use super::mirror::Healthy;
 use super::requests::{Commit, only};
 use super::upload::Upload;
 use super::writer::Writer;
-use crate::files::DetailedError;
 use crate::files::attributes::Kind;
 use crate::files::chunking::ChunkFormat;
-use crate::files::names::unescape;
-use crate::{Outcome, Report, TransferError};
+use crate::{ClientError, Outcome, Report};
 
 /// Small files are hashed in groups, because a change of threads costs as much as hashing one of them.
 const GROUP_FILES: usize = 64;
@@ -125,7 +123,7 @@ impl<'w> Pipeline<'w> {
         let key = self.writer.key().cloned();
         let is_content_defined = self.writer.options.content_defined_chunks;
         let read_all = move || {
-            let read = |(file, chunker): (LocalFile, Result<Chunker, TransferError>)| {
+            let read = |(file, chunker): (LocalFile, Result<Chunker, ClientError>)| {
                 let format = ChunkFormat {
                     chunk_size: chunker?.next_cut().chunk_size,
                     is_content_defined,
@@ -139,7 +137,7 @@ impl<'w> Pipeline<'w> {
         let mut results = blocking(read_all).await.unwrap_or_default().into_iter();
         let mut hashed = Vec::new();
         for path in paths {
-            match results.next().unwrap_or(Err(TransferError::Aborted)) {
+            match results.next().unwrap_or(Err(ClientError::Aborted)) {
                 Ok(file) => hashed.push(file),
                 Err(error) => self.record_failure(&path, error),
             }
@@ -148,21 +146,15 @@ impl<'w> Pipeline<'w> {
     }
 
     /// Fails for a file that the coordinator would refuse, so that it is not read in vain.
-    async fn chunker_for(&self, file: &LocalFile) -> Result<Chunker, TransferError> {
+    async fn chunker_for(&self, file: &LocalFile) -> Result<Chunker, ClientError> {
         let mut limits = self.writer.limits;
         if let Some(id) = &file.id {
             let max_length = limits.max_file_id_length.unsigned_abs();
             if id.len() as u64 > max_length {
-                return Err(TransferError::Rejected(format!(
+                return Err(ClientError::Refused(format!(
                     "its id would have {} bytes, but the limit is {max_length}",
                     id.len()
                 )));
-            }
-            // Readers restore an escaped name only if the file has attributes.
-            let is_local = matches!(file.source, Source::FileSystem(_));
-            if !self.writer.stores_attributes() && is_local && unescape(id) != id.as_str() {
-                let reason = "its name cannot be stored until the cluster is upgraded";
-                return Err(TransferError::Rejected(reason.to_owned()));
             }
             if file.size >= LARGE_FILE {
                 limits = self.writer.limits_for(id).await?;
@@ -207,7 +199,7 @@ impl<'w> Pipeline<'w> {
     }
 
     /// Returns the outcome that an upload would have.
-    async fn rehearse(&self, file: &HashedFile) -> Result<Outcome, TransferError> {
+    async fn rehearse(&self, file: &HashedFile) -> Result<Outcome, ClientError> {
         let transfer = &self.writer.transfer;
         transfer.advance(file.size);
         let outcome = match transfer.api.file(&file.id).await? {
@@ -217,7 +209,7 @@ impl<'w> Pipeline<'w> {
             Some(stored) if self.writer.would_update(&stored, file) => Outcome::Updated,
             Some(_) => Outcome::Unchanged,
         };
-        if self.writer.limits.can_compose && matches!(outcome, Outcome::New | Outcome::Replaced) {
+        if matches!(outcome, Outcome::New | Outcome::Replaced) {
             let is_plain = self.writer.key().is_none() && file.kind() == Kind::File;
             transfer.rehearse_write(&file.id, file.size, is_plain).await?;
         }
@@ -263,7 +255,7 @@ impl<'w> Pipeline<'w> {
         }
     }
 
-    async fn finish(&self, mut upload: Upload<'w>, commit: Result<Commit, DetailedError>) {
+    async fn finish(&self, mut upload: Upload<'w>, commit: Result<Commit, ClientError>) {
         let result = match commit {
             Ok(commit) => upload.finish(commit).await,
             Err(error) => Err(error),
@@ -281,15 +273,17 @@ impl<'w> Pipeline<'w> {
     }
 
     /// Records a failure. The upload stays, so that the next call can resume it, unless that would be refused or differ.
-    async fn fail(&self, upload: Upload<'w>, error: DetailedError) {
-        let error = TransferError::from(error);
-        if matches!(error, TransferError::Rejected(_) | TransferError::Changed { .. }) {
+    async fn fail(&self, upload: Upload<'w>, error: ClientError) {
+        if matches!(
+            error,
+            ClientError::Refused(_) | ClientError::FileRefused { .. } | ClientError::Changed { .. }
+        ) {
             upload.abort().await;
         }
         self.record_failure(&upload.file.path, error);
     }
 
-    fn record_failure(&self, path: &Path, error: TransferError) {
+    fn record_failure(&self, path: &Path, error: ClientError) {
         self.report
             .lock()
             .failures

@@ -14,10 +14,9 @@ use super::retry::RETRY_DELAY;
 use super::sender::Plan;
 use super::writer::Writer;
 use crate::api::Batch;
-use crate::files::DetailedError;
 use crate::files::attributes::Kind;
 use crate::files::chunking::Chunk;
-use crate::{ApiError, Cause, ClientError, Outcome, RetrySafety, TransferError};
+use crate::{Cause, ClientError, Outcome, RetrySafety};
 
 /// A request has about this many bytes at most, unless it is for a single file.
 const REQUEST_BYTES: usize = 512 << 10;
@@ -71,8 +70,8 @@ pub(super) fn plans_of(response: BeginUploadsResponse) -> Vec<Result<Plan, Refus
 }
 
 /// Returns the result of a request for one file.
-pub(super) fn only<T>(mut results: Vec<Result<T, DetailedError>>) -> Result<T, DetailedError> {
-    results.pop().ok_or(TransferError::Aborted)?
+pub(super) fn only<T>(mut results: Vec<Result<T, ClientError>>) -> Result<T, ClientError> {
+    results.pop().ok_or(ClientError::Aborted)?
 }
 
 impl Writer {
@@ -130,7 +129,7 @@ impl Writer {
         let has_other_type = !upload.content_type.is_empty() && upload.content_type != stored.content_type;
         let mut values = upload.metadata.iter();
         let has_other_value = values.any(|(name, value)| stored.metadata.get(name) != Some(value));
-        self.stores_attributes() && (has_other_attributes || has_other_type || has_other_value)
+        has_other_attributes || has_other_type || has_other_value
     }
 
     /// Begins or renews uploads, and returns the nodes for their chunks.
@@ -138,7 +137,7 @@ impl Writer {
         &self,
         uploads: &[NewUpload],
         avoid: &[String],
-    ) -> Vec<Result<Plan, DetailedError>> {
+    ) -> Vec<Result<Plan, ClientError>> {
         let ask = |positions: &[usize]| {
             let request = BeginUploadsRequest {
                 uploads: positions.iter().map(|at| uploads[*at].clone()).collect(),
@@ -149,7 +148,7 @@ impl Writer {
         self.ask_until_settled(uploads.len(), ask).await
     }
 
-    async fn ask_for_plans(&self, request: BeginUploadsRequest) -> Result<Answers<Plan>, ApiError> {
+    async fn ask_for_plans(&self, request: BeginUploadsRequest) -> Result<Answers<Plan>, ClientError> {
         let Batch {
             response,
             url,
@@ -162,10 +161,7 @@ impl Writer {
         })
     }
 
-    pub(super) async fn request_commits(
-        &self,
-        uploads: &[UploadCommit],
-    ) -> Vec<Result<Commit, DetailedError>> {
+    pub(super) async fn request_commits(&self, uploads: &[UploadCommit]) -> Vec<Result<Commit, ClientError>> {
         let ask = |positions: &[usize]| {
             let request = CommitUploadsRequest {
                 uploads: positions.iter().map(|at| uploads[*at].clone()).collect(),
@@ -175,7 +171,7 @@ impl Writer {
         self.ask_until_settled(uploads.len(), ask).await
     }
 
-    async fn ask_for_commits(&self, request: CommitUploadsRequest) -> Result<Answers<Commit>, ApiError> {
+    async fn ask_for_commits(&self, request: CommitUploadsRequest) -> Result<Answers<Commit>, ClientError> {
         let Batch {
             response,
             url,
@@ -214,9 +210,9 @@ impl Writer {
         &self,
         count: usize,
         ask: impl Fn(&[usize]) -> A,
-    ) -> Vec<Result<T, DetailedError>>
+    ) -> Vec<Result<T, ClientError>>
     where
-        A: Future<Output = Result<Answers<T>, ApiError>>,
+        A: Future<Output = Result<Answers<T>, ClientError>>,
     {
         let deadline = Instant::now() + self.transfer.files.timeout;
         let mut unsettled: Vec<usize> = (0..count).collect();
@@ -235,7 +231,7 @@ impl Writer {
             let results = match answers.and_then(|answers| answers.one_for_each(asked.len())) {
                 Ok(results) => results,
                 Err(error) => {
-                    settled.extend(asked.into_iter().map(|at| (at, Err(error.duplicate().into()))));
+                    settled.extend(asked.into_iter().map(|at| (at, Err(error.duplicate()))));
                     break;
                 }
             };
@@ -258,7 +254,7 @@ impl Writer {
         }
         let results = settled.into_iter().map(|(at, result)| {
             if in_doubt.contains(&at) {
-                result.map_err(DetailedError::after_unknown_outcome)
+                result.map_err(ClientError::after_unknown_outcome)
             } else {
                 result
             }
@@ -267,28 +263,26 @@ impl Writer {
     }
 
     /// Returns the error for a refusal after which the file is not tried again.
-    fn settle_refusal(&self, refusal: Refusal) -> DetailedError {
+    fn settle_refusal(&self, refusal: Refusal) -> ClientError {
         // A replica without a quorum still responds to a batch, and refuses each file. Further requests would wait in vain.
         if refusal.is_temporary {
             self.transfer.api.give_up();
         }
         if Cause::of_refusal(&refusal) == Some(Cause::UnknownOutcome) {
-            let error = ClientError::UnknownOutcome {
+            ClientError::UnknownOutcome {
                 attempts: refusal.details,
                 retry_safety: RetrySafety::Idempotent,
-            };
-            error.into()
+            }
         } else if refusal.is_temporary {
-            let attempts = refusal.details;
-            ClientError::Unavailable { attempts }.into()
+            ClientError::unavailable(refusal.details)
         } else {
-            DetailedError::FileRefused(refusal)
+            ClientError::of_refusal(refusal)
         }
     }
 }
 
 impl<T> Answers<T> {
-    fn one_for_each(self, files: usize) -> Result<Vec<Result<T, Refusal>>, ApiError> {
+    fn one_for_each(self, files: usize) -> Result<Vec<Result<T, Refusal>>, ClientError> {
         if self.results.len() == files {
             return Ok(self.results);
         }
@@ -296,6 +290,6 @@ impl<T> Answers<T> {
             url: self.url,
             problem: format!("{} results for {files} files", self.results.len()),
         };
-        Err(error.into())
+        Err(error)
     }
 }

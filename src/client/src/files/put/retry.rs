@@ -6,7 +6,7 @@ use std::time::Duration;
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Time to wait for nodes that are still deleting the same content.
-pub(super) const WAITING_TIME: Duration = Duration::from_secs(90);
+const WAITING_TIME: Duration = Duration::from_secs(90);
 
 /// Once this many nodes have failed, the coordinator is not asked for further ones.
 const MAX_FAILED_NODES: usize = 12;

@@ -20,7 +20,6 @@ use super::local_files::Source;
 use super::parts::Parts;
 use super::stream::{Condition, Ending};
 use super::writer::Writer;
-use crate::files::DetailedError;
 use crate::files::attributes::Kind;
 use crate::files::budget::{Budget, BudgetSizes};
 use crate::files::chunking::ChunkFormat;
@@ -28,7 +27,7 @@ use crate::files::get::{ChunkOwner, Layout, Reader, VerifiedBytes};
 use crate::files::key_usage::{KeyUse, visit_current};
 use crate::files::keys::content_size;
 use crate::files::spool::Spool;
-use crate::{Files, Outcome, Report, StatusCode, TransferError};
+use crate::{ClientError, Files, Outcome, Report, StatusCode};
 
 /// Files run side by side while they have at most this many MiB together. A larger one runs alone.
 const MIB_AT_ONCE: u32 = 16;
@@ -55,11 +54,11 @@ impl Files {
     /// In the report, files that already had the key are `Unchanged`, and plain files that were left alone are `Skipped`.
     ///
     /// # Errors
-    /// `Invalid`, `NotFound`, `Rejected` or `Client` if nothing was tried. The report has the failures of single files.
-    pub async fn rotate_key(&self, path: &str, options: &RotateOptions) -> Result<Report, TransferError> {
+    /// `Invalid`, `NotFound`, `Rejected` or the error of a request if nothing was tried. The report has the failures of single files.
+    pub async fn rotate_key(&self, path: &str, options: &RotateOptions) -> Result<Report, ClientError> {
         let Some(key) = self.keys.for_writing() else {
             let advice = "there is no key; name the new one with --encryption-key, and then the old ones";
-            return Err(TransferError::Invalid(advice.to_owned()));
+            return Err(ClientError::Invalid(advice.to_owned()));
         };
         // Only the writer reports progress.
         let for_reading = self.clone().with_progress(|_, _| {});
@@ -81,7 +80,7 @@ impl Files {
         let transfer = &rotation.writer.transfer;
         visit_current(&transfer.api, path, sort).await?;
         if pending.is_empty() && report.changes.is_empty() && !path.is_empty() {
-            return Err(TransferError::NotFound(format!("there are no files in {path}")));
+            return Err(ClientError::NotFound(format!("there are no files in {path}")));
         }
 
         transfer.start(pending.iter().map(|file| file.size).fold(0, u64::saturating_add));
@@ -126,17 +125,17 @@ impl Rotation<'_> {
         }
     }
 
-    async fn rotate(&self, listed: &KeyUse) -> Result<Outcome, TransferError> {
+    async fn rotate(&self, listed: &KeyUse) -> Result<Outcome, ClientError> {
         let id = &listed.id;
         // Readers check such an id against the content, so they would refuse the file afterwards.
         if key_id_of(id).is_some() && id.len() == self.key.seal([]).len() {
-            return Err(TransferError::Rejected(format!(
+            return Err(ClientError::Refused(format!(
                 "{id} is an id that depends on the file's key; give the file a name with `coordinator file move` first"
             )));
         }
         let mib = listed.size.div_ceil(1 << 20).clamp(1, MIB_AT_ONCE.into());
         let memory = self.free_mib.acquire_many(mib as u32).await;
-        let _memory = memory.map_err(|_closed| TransferError::Aborted)?;
+        let _memory = memory.map_err(|_closed| ClientError::Aborted)?;
 
         let file = match self.writer.transfer.api.file(id).await? {
             Some(file) if Kind::of(file.attributes.as_ref()) == Kind::File => file,
@@ -156,12 +155,10 @@ impl Rotation<'_> {
             return Ok(Outcome::Replaced);
         };
         parts.abort().await;
-        match TransferError::from(error) {
-            TransferError::Client(error) if error.status() == Some(StatusCode::PRECONDITION_FAILED) => {
-                Err(changed(id))
-            }
-            error => Err(error),
+        if error.status() == Some(StatusCode::PRECONDITION_FAILED) {
+            return Err(changed(id));
         }
+        Err(error)
     }
 
     async fn store_again(
@@ -169,7 +166,7 @@ impl Rotation<'_> {
         file: &FileRecord,
         layout: Layout,
         parts: &mut Parts<'_>,
-    ) -> Result<(), DetailedError> {
+    ) -> Result<(), ClientError> {
         let old_key = self.files.keys.for_reading(&file.file_hash)?;
         let limits = &self.writer.limits;
         // With the same chunk size, the next `put` of the local file finds it unchanged.
@@ -198,7 +195,7 @@ impl Rotation<'_> {
         // The condition below covers only the content.
         let current = self.writer.transfer.api.file(&file.file_id).await?;
         if !current.is_some_and(|current| has_same_details(&current, file)) {
-            return Err(changed(&file.file_id).into());
+            return Err(changed(&file.file_id));
         }
         let ending = Ending {
             condition: Condition::Hash(file.file_hash.clone()),
@@ -217,7 +214,7 @@ impl Rotation<'_> {
         file: &FileRecord,
         content: &mut Content,
         cut: Cut,
-    ) -> Result<HashedFile, DetailedError> {
+    ) -> Result<HashedFile, ClientError> {
         let spool = content.take(cut.segment_size).await?;
         let id = file.file_id.clone();
         let key = self.key.clone();
@@ -228,7 +225,7 @@ impl Rotation<'_> {
                 ChunkFormat::fixed(cut.chunk_size, Some(&key)),
                 &mut blake3::Hasher::new(),
             )?;
-            Ok::<_, TransferError>(segment.with_source(Source::Spool(Arc::new(spool))))
+            Ok::<_, ClientError>(segment.with_source(Source::Spool(Arc::new(spool))))
         };
         let mut segment = blocking(hash).await??;
         segment.name.clone_from(&file.file_name);
@@ -249,12 +246,12 @@ struct Content {
 
 impl Content {
     /// Returns the next `size` bytes, or the rest.
-    async fn take(&mut self, size: u64) -> Result<Spool, DetailedError> {
+    async fn take(&mut self, size: u64) -> Result<Spool, ClientError> {
         let size = size.min(self.remaining);
         let mut spool = Spool::new(&self.budget, size);
         while spool.size() < size {
             if self.unused.is_empty() {
-                self.unused = self.stream.try_next().await?.ok_or(TransferError::Aborted)?;
+                self.unused = self.stream.try_next().await?.ok_or(ClientError::Aborted)?;
             }
             let length = (size - spool.size()).min(self.unused.len() as u64);
             spool.push(&self.unused.split_to(length as usize)).await?;
@@ -270,8 +267,8 @@ fn has_same_details(one: &FileRecord, other: &FileRecord) -> bool {
         && one.metadata == other.metadata
 }
 
-fn changed(id: &str) -> TransferError {
-    TransferError::Rejected(format!(
+fn changed(id: &str) -> ClientError {
+    ClientError::Refused(format!(
         "{id} was changed, moved or deleted meanwhile, and that change was kept; repeat the command"
     ))
 }
@@ -281,14 +278,14 @@ fn metadata_for(
     new_key: &EncryptionKey,
     old_key: Option<&EncryptionKey>,
     mut metadata: HashMap<String, String>,
-) -> Result<HashMap<String, String>, TransferError> {
+) -> Result<HashMap<String, String>, ClientError> {
     // Other clients can store any text under this name.
     if let Some(stored) = metadata.get_mut(DIGESTS)
         && let Some(digests) = read_digests(stored, old_key)
     {
         let encrypted = new_key
             .encrypt(&digests)
-            .map_err(|error| TransferError::Unsupported(error.to_string()))?;
+            .map_err(|error| ClientError::Unsupported(error.to_string()))?;
         *stored = BASE64_STANDARD.encode(encrypted);
     }
     Ok(metadata)

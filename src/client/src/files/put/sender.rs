@@ -26,7 +26,7 @@ use crate::files::tickets::{ChunkOfFile, Tickets};
 use crate::files::window::{CHUNKS_PER_FILE, IN_MEMORY, Share};
 use crate::nodes::Wanted;
 use crate::nodes::forwarding::OpenForwarding;
-use crate::{NodeClient, NodeError, StatusCode, TransferError};
+use crate::{ClientError, NodeClient, NodeError, StatusCode};
 use forwarding::Route;
 
 /// Minimum time for further copies once there are enough.
@@ -200,7 +200,7 @@ struct Copies<'r> {
 
 impl<'r> Round<'r> {
     /// Sends the chunks at these positions, and removes those that have enough copies afterwards.
-    pub(super) async fn run(&self, lacking: &mut BTreeSet<usize>) -> Result<RoundResult, TransferError> {
+    pub(super) async fn run(&self, lacking: &mut BTreeSet<usize>) -> Result<RoundResult, ClientError> {
         let lacking_before = lacking.len();
         let failed_before = self.failed_nodes.count();
         // Once one chunk has too few nodes, the others wait for a new plan.
@@ -209,7 +209,7 @@ impl<'r> Round<'r> {
             .take_while(|_| future::ready(!is_short.load(Ordering::Relaxed)))
             .map(|position| async move {
                 let sent = self.send_chunk(position).await?;
-                Ok::<_, TransferError>((position, sent))
+                Ok::<_, ClientError>((position, sent))
             })
             .buffer_unordered(CHUNKS_PER_FILE)
             .boxed();
@@ -252,7 +252,7 @@ impl<'r> Round<'r> {
     }
 
     /// Brings one chunk to its nodes.
-    async fn send_chunk(&self, position: usize) -> Result<SentChunk, TransferError> {
+    async fn send_chunk(&self, position: usize) -> Result<SentChunk, ClientError> {
         let transfer = &self.writer.transfer;
         let Some(targets) = self.plan.chunks.get(position) else {
             return Ok(SentChunk::default());
@@ -325,7 +325,7 @@ impl<'r> Round<'r> {
         chunk: &OutgoingChunk<'r>,
         route: Option<Route<'r>>,
         copies: &mut Copies<'r>,
-    ) -> Result<(), TransferError> {
+    ) -> Result<(), ClientError> {
         let began = Instant::now();
         let send = |node: &'r str, address: &'r str| async move {
             (node, self.send_copy(chunk, node, address).await)
@@ -452,7 +452,7 @@ impl<'r> Round<'r> {
         copies: &mut Copies<'r>,
         node: &str,
         answer: Result<(), NodeError>,
-    ) -> Result<(), TransferError> {
+    ) -> Result<(), ClientError> {
         let suspects = &self.writer.transfer.suspects;
         let client = chunk.tickets.client(node);
         let address = copies.waiting.remove(node).unwrap_or_default();
@@ -506,7 +506,7 @@ impl<'r> Round<'r> {
         &self,
         position: usize,
         nodes: &BTreeMap<&str, &str>,
-    ) -> Result<Tickets<'r>, TransferError> {
+    ) -> Result<Tickets<'r>, ClientError> {
         let chunk_id = self.file.chunks[position].hash.to_hex();
         let subject = ChunkOfFile {
             file_id: &self.file.id,
@@ -530,7 +530,7 @@ impl<'r> Round<'r> {
         chunk: &OutgoingChunk<'r>,
         node: &str,
         address: &str,
-    ) -> Result<Result<(), NodeError>, TransferError> {
+    ) -> Result<Result<(), NodeError>, ClientError> {
         // A node that should have the chunk reads its copy first, because that could be damaged.
         if chunk.needs_no_content(node) {
             let client = chunk.tickets.client(node);
@@ -559,7 +559,7 @@ impl<'r> Round<'r> {
         node: &str,
         address: &str,
         forward_to: &[&str],
-    ) -> Result<Result<Option<OpenForwarding>, NodeError>, TransferError> {
+    ) -> Result<Result<Option<OpenForwarding>, NodeError>, ClientError> {
         let loaded = self.content(chunk).await?;
         let body = match &loaded.bytes {
             Some(bytes) => bytes.clone().into(),
@@ -588,7 +588,7 @@ impl<'r> Round<'r> {
     }
 
     /// Returns the content of a chunk. If that is not loaded, it waits for a share of the window.
-    async fn content(&self, chunk: &OutgoingChunk<'r>) -> Result<Arc<LoadedChunk<'r>>, TransferError> {
+    async fn content(&self, chunk: &OutgoingChunk<'r>) -> Result<Arc<LoadedChunk<'r>>, ClientError> {
         let mut content = chunk.content.lock().await;
         if let Some(loaded) = &*content {
             return Ok(Arc::clone(loaded));
@@ -604,7 +604,7 @@ impl<'r> Round<'r> {
     }
 
     /// Fails if the local file is to blame for a node's error.
-    async fn check_source(&self, position: usize, error: &NodeError) -> Result<(), TransferError> {
+    async fn check_source(&self, position: usize, error: &NodeError) -> Result<(), ClientError> {
         let may_be_local = match error.status() {
             // The node has found another hash.
             Some(status) => status == StatusCode::BAD_REQUEST,

@@ -19,11 +19,10 @@ use super::stream::Ending;
 use super::upload::Upload;
 use super::writer::Writer;
 use super::{StoreOptions, pipeline};
-use crate::files::DetailedError;
 use crate::files::attributes::Kind;
 use crate::files::budget::Budget;
 use crate::files::chunking::ChunkFormat;
-use crate::{ApiError, Files, Outcome, Report, TransferError};
+use crate::{ClientError, Files, Outcome, Report};
 
 /// Largest file that is stored with two requests. A larger one is checked before it is read, and its transfer takes longer than the lookups.
 pub const MAX_SMALL_FILE: u64 = 1 << 20;
@@ -34,7 +33,7 @@ impl Files {
         &self,
         local: &LocalFiles,
         options: &StoreOptions,
-    ) -> Result<Option<Report>, TransferError> {
+    ) -> Result<Option<Report>, ClientError> {
         let Some(file) = only_small_file(local).filter(|_| is_usual(options)) else {
             return Ok(None);
         };
@@ -63,7 +62,7 @@ impl Files {
         ending: Ending,
         checks: UploadChecks,
         budget: &Budget,
-    ) -> Result<Option<Outcome>, DetailedError> {
+    ) -> Result<Option<Outcome>, ClientError> {
         let mut writer = Writer::before_limits(self, &StoreOptions::default())?;
         let size = content.len() as u64;
         let file = LocalFile {
@@ -108,7 +107,7 @@ async fn begin(
     attributes: Option<FileAttributes>,
     nonce: Option<&str>,
     checks: UploadChecks,
-) -> Result<Option<(HashedFile, Plan)>, ApiError> {
+) -> Result<Option<(HashedFile, Plan)>, ClientError> {
     let key = writer.key().cloned();
     let read = move || HashedFile::read(file, ChunkFormat::fixed(USUAL_CHUNK, key.as_ref()));
     // The usual steps report a file that cannot be read, after the refusals that come first.
@@ -133,7 +132,7 @@ async fn begin(
     let Some(Ok(plan)) = response.begun.and_then(|begun| plans_of(begun).pop()) else {
         return Ok(None);
     };
-    writer.set_limits(response.limits);
+    writer.set_limits(response.limits)?;
     writer
         .transfer
         .keep_tickets(ChunkOperation::Write, response.tickets);

@@ -17,13 +17,12 @@ use super::chunker::{Chunker, Schedule};
 use super::content::HashedFile;
 use super::local_files::Source;
 use super::parts::Parts;
-use super::writer::{Writer, require_compositions};
-use crate::files::DetailedError;
+use super::writer::Writer;
 use crate::files::boundaries::{Boundaries, CONTENT_DEFINED_SIZES};
 use crate::files::budget::{Budget, SEGMENT_IN_MEMORY};
 use crate::files::chunking::ChunkFormat;
-use crate::files::spool::{Spool, SpoolError};
-use crate::{Files, Outcome, TransferError};
+use crate::files::spool::Spool;
+use crate::{ClientError, Files, Outcome, SpoolError};
 
 /// The state that the existing file must have for a write to take effect.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -85,7 +84,10 @@ pub struct Segment {
 /// The origin of a stream.
 pub trait StreamSource {
     /// The source's own errors, and those of the upload.
-    type Error: From<DetailedError>;
+    type Error;
+
+    /// Converts an error of the upload.
+    fn upload_failed(error: ClientError) -> Self::Error;
 
     /// Returns the next `size` bytes, or at most that many with the ending.
     ///
@@ -130,7 +132,7 @@ impl StreamWriter {
         id: &str,
         attributes: Option<FileAttributes>,
         budget: &Budget,
-    ) -> Result<Self, TransferError> {
+    ) -> Result<Self, ClientError> {
         let mut files = files.clone();
         if attributes
             .as_ref()
@@ -140,7 +142,6 @@ impl StreamWriter {
             files = files.with_encryption(Vec::new());
         }
         let writer = Writer::new(&files, &StoreOptions::default(), Some(id)).await?;
-        require_compositions(Some(&writer.limits), "uploads through a gateway")?;
         Ok(Self {
             writer,
             id: id.to_owned(),
@@ -174,10 +175,12 @@ impl StreamWriter {
         };
         let sending = async {
             loop {
-                let next = parts.keep_alive(to_send.recv()).await?;
-                let segment = next.ok_or(DetailedError::from(TransferError::Aborted))??;
+                let next = parts.keep_alive(to_send.recv()).await.map_err(S::upload_failed)?;
+                let segment = next.ok_or_else(|| S::upload_failed(ClientError::Aborted))??;
                 let size = segment.file.size;
-                let stored = Box::pin(self.send(&mut parts, segment)).await?;
+                let stored = Box::pin(self.send(&mut parts, segment))
+                    .await
+                    .map_err(S::upload_failed)?;
                 on_durable(size);
                 if let Some(stored) = stored {
                     return Ok(stored);
@@ -236,12 +239,18 @@ impl StreamWriter {
             .await?;
         if self.writer.options.content_defined_chunks {
             let start = std::mem::take(open_chunk);
-            (segment, *open_chunk) = self.align(start, segment, cut.chunk_size).await?;
+            (segment, *open_chunk) = self
+                .align(start, segment, cut.chunk_size)
+                .await
+                .map_err(S::upload_failed)?;
         }
-        let hashed = self.hash(segment, cut.chunk_size, stream_hasher).await?;
+        let hashed = self
+            .hash(segment, cut.chunk_size, stream_hasher)
+            .await
+            .map_err(S::upload_failed)?;
         chunker
             .advance_by(hashed.file.size, hashed.file.chunks.len() as u64)
-            .map_err(DetailedError::from)?;
+            .map_err(S::upload_failed)?;
         Ok(hashed)
     }
 
@@ -252,7 +261,7 @@ impl StreamWriter {
         start: Vec<u8>,
         segment: Segment,
         chunk_size: u64,
-    ) -> Result<(Segment, Vec<u8>), DetailedError> {
+    ) -> Result<(Segment, Vec<u8>), ClientError> {
         let key = self.writer.key().cloned();
         let mut content = Spool::new(&self.budget, start.len() as u64 + segment.content.size());
         let aligning = move || {
@@ -287,7 +296,7 @@ impl StreamWriter {
         segment: Segment,
         chunk_size: u64,
         mut stream_hasher: Box<blake3::Hasher>,
-    ) -> Result<HashedSegment, DetailedError> {
+    ) -> Result<HashedSegment, ClientError> {
         let Segment { content, ending } = segment;
         let id = self.id.clone();
         let key = self.writer.key().cloned();
@@ -326,7 +335,7 @@ impl StreamWriter {
         &self,
         parts: &mut Parts<'_>,
         segment: HashedSegment,
-    ) -> Result<Option<StoredStream>, DetailedError> {
+    ) -> Result<Option<StoredStream>, ClientError> {
         let size = segment.file.size;
         // Encryption makes a copy.
         let copies = if self.writer.key().is_some() { 2 } else { 1 };

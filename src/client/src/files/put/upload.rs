@@ -1,6 +1,6 @@
 //! The life of one upload: it is begun, sent, renewed meanwhile, and then committed or aborted.
 //!
-//! An upload is a whole local file, or one segment of a stream. Its steps are the same for both protocols of a cluster.
+//! An upload is a whole local file, or one segment of a stream.
 
 use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
@@ -12,14 +12,12 @@ use zephyrfs_proto::coordinator::{NewUpload, UploadCommit};
 use zephyrfs_tls::Voucher;
 
 use super::content::HashedFile;
-use super::registration;
 use super::renewal::Renewal;
 use super::requests::{Commit, only};
 use super::retry::{self, RETRY_DELAY, Retry, ShortRound};
 use super::sender::{FailedNodes, Plan, Receipts, Round, RoundResult};
-use super::writer::{Protocol, Writer};
-use crate::files::DetailedError;
-use crate::{Outcome, TransferError};
+use super::writer::Writer;
+use crate::{ClientError, Outcome};
 
 /// Further commits of an upload, if the coordinator does not count the copies that nodes have confirmed.
 pub(super) const MAX_RECOMMITS: usize = 4;
@@ -43,8 +41,6 @@ pub(super) struct Upload<'w> {
     receipts: Receipts,
     /// `None` unless the nodes are asked for vouchers.
     vouchers: Option<Mutex<Vec<String>>>,
-    /// A registration has its outcome once the file is sent, and needs no commit.
-    registered: Option<Outcome>,
 }
 
 impl<'w> Upload<'w> {
@@ -57,7 +53,6 @@ impl<'w> Upload<'w> {
             nonce: None,
             receipts: Receipts::default(),
             vouchers: None,
-            registered: None,
         }
     }
 
@@ -84,7 +79,7 @@ impl<'w> Upload<'w> {
 
     /// Lets the commit carry the nodes' reports. That saves work if the commit follows the transfer at once.
     pub(super) fn ask_for_vouchers(&mut self) {
-        let is_worthwhile = self.writer.limits.takes_vouchers && self.file.chunks.len() <= MAX_VOUCHED_CHUNKS;
+        let is_worthwhile = self.file.chunks.len() <= MAX_VOUCHED_CHUNKS;
         self.vouchers = is_worthwhile.then(Mutex::default);
     }
 
@@ -103,11 +98,7 @@ impl<'w> Upload<'w> {
     }
 
     /// Begins uploads of one writer with a single request. Returns a result for each of them.
-    pub(super) async fn begin_all(writer: &Writer, uploads: &mut [Self]) -> Vec<Result<(), DetailedError>> {
-        if writer.protocol == Protocol::Registration {
-            // A registered file is visible at once, so that waits until its chunks can be sent.
-            return uploads.iter().map(|_| Ok(())).collect();
-        }
+    pub(super) async fn begin_all(writer: &Writer, uploads: &mut [Self]) -> Vec<Result<(), ClientError>> {
         let descriptions: Vec<_> = uploads.iter().map(Self::description).collect();
         let plans = writer
             .request_plans(&descriptions, &writer.suspected_nodes())
@@ -119,18 +110,13 @@ impl<'w> Upload<'w> {
         results
     }
 
-    pub(super) async fn begin(&mut self) -> Result<(), DetailedError> {
+    pub(super) async fn begin(&mut self) -> Result<(), ClientError> {
         only(Self::begin_all(self.writer, std::slice::from_mut(self)).await)
     }
 
     /// Returns a new plan without certain nodes. That also renews the upload, or begins it again if it has ended.
-    async fn new_plan(&self, avoid: &[String]) -> Result<Plan, DetailedError> {
-        match self.writer.protocol {
-            Protocol::Uploads => only(self.writer.request_plans(&[self.description()], avoid).await),
-            Protocol::Registration => {
-                registration::complete_plan(self.writer, self.plan.clone(), avoid).await
-            }
-        }
+    async fn new_plan(&self, avoid: &[String]) -> Result<Plan, ClientError> {
+        only(self.writer.request_plans(&[self.description()], avoid).await)
     }
 
     async fn renew(&self) -> Result<(), Infallible> {
@@ -144,19 +130,8 @@ impl<'w> Upload<'w> {
         Ok(())
     }
 
-    /// Makes the chunks of a begun upload durable.
-    pub(super) async fn send(&mut self) -> Result<(), DetailedError> {
-        match self.writer.protocol {
-            Protocol::Uploads => self.send_as_planned().await,
-            Protocol::Registration => {
-                self.registered = Some(Box::pin(registration::store(self)).await?);
-                Ok(())
-            }
-        }
-    }
-
     /// Sends the chunks in rounds, until each has enough copies. After a round in which nodes have failed, it gets a new plan.
-    pub(super) async fn send_as_planned(&mut self) -> Result<(), DetailedError> {
+    pub(super) async fn send(&mut self) -> Result<(), ClientError> {
         let mut lacking = self.distinct_chunks();
         let failed_nodes = FailedNodes::default();
         let mut is_last_resort = false;
@@ -176,13 +151,13 @@ impl<'w> Upload<'w> {
                     fewest_copies,
                     may_improve,
                 }) => (fewest_copies, may_improve),
-                Err(error) if self.has_lost_its_tickets(&error) && restarts < MAX_RESTARTS => {
+                Err(error) if has_lost_its_tickets(&error) && restarts < MAX_RESTARTS => {
                     restarts += 1;
                     self.set_apart();
                     self.plan = self.new_plan(&[]).await?;
                     continue;
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(error),
             };
 
             let round = ShortRound {
@@ -208,12 +183,12 @@ impl<'w> Upload<'w> {
                     failed_nodes.forgive();
                 }
                 Retry::GiveUp => {
-                    let error = TransferError::TooFewCopies {
+                    let error = ClientError::TooFewCopies {
                         copies: fewest_copies,
                         durability: self.plan.copies,
                         failures: failed_nodes.into_reasons(&self.writer.transfer.suspects),
                     };
-                    return Err(error.into());
+                    return Err(error);
                 }
             }
             let avoid = failed_nodes.to_avoid(&self.writer.transfer.suspects, is_last_resort);
@@ -243,7 +218,7 @@ impl<'w> Upload<'w> {
         lacking: &mut BTreeSet<usize>,
         failed_nodes: &FailedNodes,
         is_last_resort: bool,
-    ) -> Result<RoundResult, TransferError> {
+    ) -> Result<RoundResult, ClientError> {
         let round = Round {
             writer: self.writer,
             file: &self.file,
@@ -264,15 +239,8 @@ impl<'w> Upload<'w> {
         }
     }
 
-    /// A caller with a prefix gets tickets only while its upload exists. An abort ends that, and so does another command that
-    /// commits the same file.
-    fn has_lost_its_tickets(&self, error: &TransferError) -> bool {
-        self.writer.protocol == Protocol::Uploads
-            && matches!(error, TransferError::Client(error) if error.is_forbidden())
-    }
-
     /// Sends the copies that the coordinator has missed at a commit, and avoids the nodes that have not reported theirs.
-    pub(super) async fn send_again(&mut self) -> Result<(), DetailedError> {
+    pub(super) async fn send_again(&mut self) -> Result<(), ClientError> {
         // A voucher can be outdated through no fault of its node. This time, the nodes report themselves.
         let had_vouchers = self
             .vouchers
@@ -288,18 +256,11 @@ impl<'w> Upload<'w> {
                 self.writer.transfer.suspects.blame(node, reason);
             }
         }
-        self.send_as_planned().await
+        self.send().await
     }
 
     /// Commits sent uploads of one writer with a single request. Pass each answer to [`Self::finish`].
-    pub(super) async fn commit_all(writer: &Writer, uploads: &[Self]) -> Vec<Result<Commit, DetailedError>> {
-        if writer.protocol == Protocol::Registration {
-            let outcome = |upload: &Self| upload.registered.ok_or(TransferError::Aborted);
-            return uploads
-                .iter()
-                .map(|upload| Ok(Commit::Done(outcome(upload)?)))
-                .collect();
-        }
+    pub(super) async fn commit_all(writer: &Writer, uploads: &[Self]) -> Vec<Result<Commit, ClientError>> {
         let describe = |upload: &Self| UploadCommit {
             file_id: upload.file.id.clone(),
             upload_id: upload.plan.upload_id.clone(),
@@ -313,20 +274,20 @@ impl<'w> Upload<'w> {
     }
 
     /// Returns the outcome of a commit. If that has lacked copies, or the upload had ended, it sends and commits again.
-    pub(super) async fn finish(&mut self, commit: Commit) -> Result<Outcome, DetailedError> {
+    pub(super) async fn finish(&mut self, commit: Commit) -> Result<Outcome, ClientError> {
         // "Upload not found" can mean that an earlier commit succeeded and its response was lost.
         let result = self.commit_until_done(commit).await;
-        result.map_err(DetailedError::after_unknown_outcome)
+        result.map_err(ClientError::after_unknown_outcome)
     }
 
-    async fn commit_until_done(&mut self, mut commit: Commit) -> Result<Outcome, DetailedError> {
+    async fn commit_until_done(&mut self, mut commit: Commit) -> Result<Outcome, ClientError> {
         let mut recommits = 0;
         loop {
             match commit {
                 Commit::Done(outcome) => return Ok(outcome),
                 Commit::Lacking(reason) | Commit::Ended(reason) if recommits == MAX_RECOMMITS => {
                     let advice = "check for draining or failing nodes, then store the file again";
-                    return Err(TransferError::Rejected(format!("{reason}; {advice}")).into());
+                    return Err(ClientError::Refused(format!("{reason}; {advice}")));
                 }
                 Commit::Lacking(_) if recommits > 0 => sleep(RETRY_DELAY).await,
                 Commit::Lacking(_) => {}
@@ -340,11 +301,16 @@ impl<'w> Upload<'w> {
 
     /// Ends the upload, if it was begun. Its chunks become garbage, which a prompt retry can still use.
     pub(super) async fn abort(&self) {
-        // A registration has no upload, and so no id.
         if !self.plan.upload_id.is_empty() {
             self.writer
                 .request_abort(&self.file.id, &self.plan.upload_id)
                 .await;
         }
     }
+}
+
+/// A caller with a prefix gets tickets only while its upload exists. An abort ends that, and so does another command that commits
+/// the same file.
+fn has_lost_its_tickets(error: &ClientError) -> bool {
+    error.is_forbidden()
 }

@@ -6,7 +6,7 @@ use zephyrfs_proto::coordinator::FileSummary;
 use zephyrfs_proto::rest::UploadChecks;
 
 use crate::files::Transfer;
-use crate::{ApiError, StatusCode, TransferError};
+use crate::{ClientError, StatusCode};
 
 /// Returns true if a writer without a key must leave this file alone.
 pub fn is_encrypted(file: &FileSummary) -> bool {
@@ -14,9 +14,9 @@ pub fn is_encrypted(file: &FileSummary) -> bool {
 }
 
 /// Refuses to replace this file if it is encrypted.
-pub(in crate::files) fn require_plain(file: &FileSummary) -> Result<(), TransferError> {
+pub(in crate::files) fn require_plain(file: &FileSummary) -> Result<(), ClientError> {
     if is_encrypted(file) {
-        return Err(TransferError::Rejected(format!(
+        return Err(ClientError::Refused(format!(
             "{} is encrypted, so nothing was stored; add --encryption-key, or --allow-unencrypted to store plain content",
             file.file_id
         )));
@@ -25,27 +25,27 @@ pub(in crate::files) fn require_plain(file: &FileSummary) -> Result<(), Transfer
 }
 
 /// Returns the refusal of a mirror that would delete this encrypted file, and store plain ones.
-pub(in crate::files) fn refuse_exchange(id: &str) -> TransferError {
-    TransferError::Rejected(format!(
+pub(in crate::files) fn refuse_exchange(id: &str) -> ClientError {
+    ClientError::Refused(format!(
         "the mirror has no key, and would exchange encrypted files such as {id} for plain ones, so nothing was changed; \
          add --encryption-key, or --allow-unencrypted to store plain content"
     ))
 }
 
 /// The upload explains what is wrong with its id, and a caller may write an id without the right to list its folder.
-fn is_refused_lookup(error: &ApiError) -> bool {
+fn is_refused_lookup(error: &ClientError) -> bool {
     error.is_forbidden() || error.status() == Some(StatusCode::BAD_REQUEST)
 }
 
 impl Transfer {
     /// Refuses to replace the file with this id if it is encrypted.
-    pub(in crate::files) async fn require_plain(&self, id: &str) -> Result<(), TransferError> {
+    pub(in crate::files) async fn require_plain(&self, id: &str) -> Result<(), ClientError> {
         // Unlike the list of a folder, this one never waits behind slow searches.
         match self.api.entries(id).first().await {
             Ok(Some(file)) if file.file_id == id => require_plain(&file),
             Ok(_) => Ok(()),
             Err(error) if is_refused_lookup(&error) => Ok(()),
-            Err(error) => Err(error.into()),
+            Err(error) => Err(error),
         }
     }
 
@@ -74,7 +74,7 @@ impl Transfer {
     pub(in crate::files) async fn key_notice_for(
         &self,
         mut prefix: &str,
-    ) -> Result<Option<String>, ApiError> {
+    ) -> Result<Option<String>, ClientError> {
         let sample = loop {
             let sample = match self
                 .api

@@ -2,7 +2,7 @@
 
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
 
-use crate::{Api, ApiError, Outcome, StatusCode};
+use crate::{Api, ClientError, Outcome, StatusCode};
 
 /// The entries that a copy or a move may replace.
 #[derive(Debug, Clone, Copy)]
@@ -52,7 +52,7 @@ pub struct Placement<'p> {
 
 impl Placement<'_> {
     /// Copies or moves the entry atomically. Returns `None` if the target exists and may not be replaced.
-    pub async fn carry_out(&self, api: &Api) -> Result<Option<Outcome>, ApiError> {
+    pub async fn carry_out(&self, api: &Api) -> Result<Option<Outcome>, ClientError> {
         match api.compose(&self.request()).await {
             Ok(response) => Ok(Some(Outcome::named(&response.outcome))),
             Err(error) if error.status() == Some(StatusCode::PRECONDITION_FAILED) => Ok(None),

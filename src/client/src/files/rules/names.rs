@@ -7,7 +7,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::files::Transfer;
 use crate::files::folders::REQUESTS;
-use crate::{Api, ApiError, Files, TransferError};
+use crate::{Api, ClientError, Files};
 
 /// The ids that an interface refuses for new entries.
 #[derive(Debug, Clone, Copy)]
@@ -76,7 +76,7 @@ impl NameRules {
     }
 
     /// Asks the coordinator for an entry that is in the way of an id.
-    pub async fn find_clash(self, api: &Api, id: &str) -> Result<Option<Clash>, ApiError> {
+    pub async fn find_clash(self, api: &Api, id: &str) -> Result<Option<Clash>, ClientError> {
         if self.spares_existing_clash {
             // Both answers are awaited, so that the error does not depend on which arrives first.
             let (file, folder) = join(
@@ -94,7 +94,7 @@ impl NameRules {
     ///
     /// The search goes upwards and ends at the first folder that exists, so it usually takes one request. It uses lists, which
     /// a caller who is limited to a prefix may also request for the folders above that prefix.
-    async fn file_above_new_folder(self, api: &Api, id: &str) -> Result<Option<Clash>, ApiError> {
+    async fn file_above_new_folder(self, api: &Api, id: &str) -> Result<Option<Clash>, ClientError> {
         if !self.refuses_file_as_parent {
             return Ok(None);
         }
@@ -123,7 +123,7 @@ impl NameRules {
     }
 
     /// Finds a folder with the name of a file that does not exist yet.
-    async fn folder_at_new_file(self, api: &Api, id: &str) -> Result<Option<Clash>, ApiError> {
+    async fn folder_at_new_file(self, api: &Api, id: &str) -> Result<Option<Clash>, ClientError> {
         if !self.refuses_name_of_folder || id.ends_with('/') {
             return Ok(None);
         }
@@ -167,14 +167,14 @@ fn parents(id: &str) -> impl DoubleEndedIterator<Item = &str> {
     id.match_indices('/').map(|(slash, _)| &id[..slash])
 }
 
-impl From<Clash> for TransferError {
+impl From<Clash> for ClientError {
     fn from(Clash { stored }: Clash) -> Self {
         let problem = if stored.ends_with('/') {
             "is a stored folder, so a file"
         } else {
             "is a stored file, so a folder"
         };
-        Self::Rejected(format!(
+        Self::Refused(format!(
             "{stored} {problem} cannot have its name; use another name, or delete it first"
         ))
     }
@@ -189,7 +189,7 @@ pub(in crate::files) struct Taken {
 
 impl Taken {
     /// Finds what is in the way of these ids, without looking into folders.
-    pub(in crate::files) async fn around(api: &Api, ids: &[String]) -> Result<Self, ApiError> {
+    pub(in crate::files) async fn around(api: &Api, ids: &[String]) -> Result<Self, ClientError> {
         let prefixes = ids
             .iter()
             .flat_map(|id| NameRules::COMMAND_LINE.sought_prefixes(id))
@@ -198,7 +198,7 @@ impl Taken {
     }
 
     /// Finds the first entry with each prefix.
-    async fn find(api: &Api, prefixes: BTreeSet<String>) -> Result<Self, ApiError> {
+    async fn find(api: &Api, prefixes: BTreeSet<String>) -> Result<Self, ClientError> {
         // The answers keep their order, so that an error does not depend on which arrives first.
         let found: Vec<_> = stream::iter(prefixes)
             .map(|prefix: String| api.entries(&prefix).first())
@@ -224,8 +224,8 @@ impl Files {
     /// Checks that a file with this id would neither have the name of a stored folder, nor be below a stored file.
     ///
     /// # Errors
-    /// `Rejected` or `Client`.
-    pub async fn check_name(&self, id: &str) -> Result<(), TransferError> {
+    /// `Rejected` or the error of a request.
+    pub async fn check_name(&self, id: &str) -> Result<(), ClientError> {
         let transfer = Transfer::new(self);
         match NameRules::COMMAND_LINE.find_clash(&transfer.api, id).await? {
             Some(clash) => Err(clash.into()),
@@ -236,17 +236,17 @@ impl Files {
     /// Checks that a new file with this id would not have the name of a stored folder. A file that has it already may be replaced.
     ///
     /// # Errors
-    /// `Rejected` or `Client`.
-    pub async fn refuse_name_of_folder(&self, id: &str) -> Result<(), TransferError> {
+    /// `Rejected` or the error of a request.
+    pub async fn refuse_name_of_folder(&self, id: &str) -> Result<(), ClientError> {
         let is_folder = match self.exists(&format!("{id}/")).await {
             // These credentials may only write.
-            Err(TransferError::Client(error)) if error.is_forbidden() => false,
+            Err(error) if error.is_forbidden() => false,
             exists => exists?,
         };
         if !is_folder || self.api().file_summary(id).await?.is_some() {
             return Ok(());
         }
-        Err(TransferError::Rejected(format!(
+        Err(ClientError::Refused(format!(
             "{id}/ is a stored folder, so a file cannot have its name; use another name, such as {id}/NAME, or delete it first"
         )))
     }
@@ -255,7 +255,7 @@ impl Files {
 #[cfg(test)]
 mod tests {
     use super::{NameRules, Taken};
-    use crate::TransferError;
+    use crate::ClientError;
 
     const INTERFACES: [NameRules; 3] = [NameRules::COMMAND_LINE, NameRules::BROWSER, NameRules::S3];
 
@@ -325,7 +325,7 @@ mod tests {
                 "photos/ is a stored folder, so a file cannot have its name;",
             ),
         ] {
-            let error = TransferError::from(taken().in_way_of(id).unwrap());
+            let error = ClientError::from(taken().in_way_of(id).unwrap());
             assert!(error.to_string().starts_with(start), "{error}");
         }
     }

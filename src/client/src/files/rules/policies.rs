@@ -8,7 +8,7 @@ use std::time::Duration;
 use zephyrfs_proto::coordinator::{FilePolicy, SetPolicyRequest};
 use zephyrfs_runtime::duration;
 
-use crate::{Api, ApiError, TransferError};
+use crate::{Api, ClientError};
 
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 
@@ -282,7 +282,7 @@ pub struct PolicyComparison {
 
 impl PolicyComparison {
     /// Reads the policies, as far as the caller may. The id of a folder ends with a slash, and the top folder is empty.
-    pub async fn read(api: &Api, source: &str, target: &str) -> Result<Self, ApiError> {
+    pub async fn read(api: &Api, source: &str, target: &str) -> Result<Self, ClientError> {
         let listed = unless_forbidden(api.policies().await)?;
         let mut policies = Policies::new(&listed.unwrap_or_default().items);
         // Coordinators up to 0.18 do not list the policies above a caller's prefixes, but their limits reveal this setting.
@@ -329,7 +329,7 @@ impl PolicyComparison {
     ///
     /// # Errors
     /// `Rejected` if a policy at the target has another value for one of the settings.
-    pub(in crate::files) fn plan(&mut self, ids: &[&str]) -> Result<Vec<PlannedPolicy>, TransferError> {
+    pub(in crate::files) fn plan(&mut self, ids: &[&str]) -> Result<Vec<PlannedPolicy>, ClientError> {
         let mut planned = Vec::new();
         for region in self.regions(ids) {
             let mut policy = PlannedPolicy {
@@ -343,7 +343,7 @@ impl PolicyComparison {
                     None => {}
                     Some(existing) if existing == value => continue,
                     Some(existing) => {
-                        return Err(TransferError::Rejected(format!(
+                        return Err(ClientError::Refused(format!(
                             "{} already has a policy, in which {} is {} instead of {}; nothing was changed. \
                              Change it with `coordinator policy set`, or omit --with-policies to accept it",
                             shown(&region.target),
@@ -420,7 +420,7 @@ impl PolicyComparison {
     }
 }
 
-fn unless_forbidden<T>(result: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
+fn unless_forbidden<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match result {
         Err(error) if error.is_forbidden() => Ok(None),
         result => result.map(Some),

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::{OutgoingChunk, Round};
 use crate::files::speeds::uplink::{Forwarder, LineUse, Uplink};
 use crate::nodes::forwarding::{Arrival, MAX_PROBE, OpenForwarding};
-use crate::{Forwarding, NodeError, TransferError};
+use crate::{ClientError, Forwarding, NodeError};
 
 /// Longest wait for the first answer to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -163,7 +163,7 @@ impl<'r> Round<'r> {
         &self,
         chunk: &OutgoingChunk<'r>,
         route: &Route<'r>,
-    ) -> Result<Forwarded<'r>, TransferError> {
+    ) -> Result<Forwarded<'r>, ClientError> {
         let forwarder = &route.forwarder;
         let others: Vec<_> = route.others.keys().copied().collect();
         let mut result = Forwarded::default();
