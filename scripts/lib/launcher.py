@@ -1,14 +1,17 @@
-"""Starts the programs for benchmarks, and ends them."""
+"""Starts the programs for tests and benchmarks, watches them, and ends them."""
 
 import contextlib
+import ctypes
 import itertools
 import os
 import random
+import re
 import socket
 import subprocess
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Any
 
 LOOPBACK = [f"{part}.listen_address=127.0.0.1" for part in ("grpc", "http", "health")]
 
@@ -35,6 +38,63 @@ def free_ports(count: int) -> list[int]:
     return list(itertools.islice(filter(is_free, candidates), count))
 
 
+def tree_cpu_seconds(pid: int) -> float:
+    """Returns the CPU time of a process and its children, running or ended, in steps of 10 ms."""
+    try:
+        ticks = Path(f"/proc/{pid}/stat").read_text().rsplit(")")[-1].split()[11:15]
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    except (FileNotFoundError, ProcessLookupError):
+        return 0
+    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK") + sum(tree_cpu_seconds(int(child)) for child in children)
+
+
+class Process(subprocess.Popen[bytes]):
+    """A program in the background. It appends its output to a log, which it may share with others."""
+
+    def __init__(self, command: Sequence[str], log_file: Path, **options: Any) -> None:
+        self.log_file = log_file
+        with log_file.open("ab") as log:
+            self.log_start = log.tell()
+            super().__init__(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **options)
+
+    def log(self) -> str:
+        """Returns the log since the start of this process."""
+        with self.log_file.open("rb") as log:
+            log.seek(self.log_start)
+            return log.read().decode(errors="replace")
+
+    def require_running(self) -> None:
+        if self.poll() is not None:
+            raise RuntimeError(f"{self.log_file.stem} has exited with {self.returncode}: {self.log()[-2000:]}")
+
+    def wait_for_log(self, message: str, seconds: float = 240) -> None:
+        what = f"{self.log_file.stem} to log {message!r}"
+        wait_for(lambda: message in self.log() or self.poll() is not None, what, seconds)
+        if message not in self.log():
+            self.require_running()
+
+    def kill(self) -> None:
+        """Also waits for the end."""
+        super().kill()
+        self.wait()
+
+    def cpu_seconds(self) -> float:
+        """Reads the CPU clock, which is exact enough for short loads."""
+        self.require_running()
+        clock = ctypes.c_int()
+        if error := ctypes.CDLL(None).clock_getcpuclockid(self.pid, ctypes.byref(clock)):
+            raise OSError(error, os.strerror(error))
+        return time.clock_gettime(clock.value)
+
+    def memory_mib(self, field: str) -> int:
+        """Returns a field of /proc/PID/status, such as VmHWM."""
+        self.require_running()
+        size = re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text())
+        if not size:
+            raise RuntimeError(f"{self.log_file.stem} has exited with {self.wait()}")
+        return int(size[1]) >> 10
+
+
 class Launcher:
     """Runs programs in a directory until the stack is closed."""
 
@@ -42,32 +102,28 @@ class Launcher:
         self.binaries, self.root, self.stack = binaries, root, stack
         self.environment = {"PATH": os.environ["PATH"], "DATA_PATH": "coordinator", "LOG_FORMAT": "json"}
         self.environment |= dict.fromkeys(["GRPC_PORT", "HTTP_PORT", "METRICS_PORT"], "0")
+        if workers := os.environ.get("TOKIO_WORKER_THREADS"):
+            self.environment["TOKIO_WORKER_THREADS"] = workers
         self.cgroup: Path | None = None
 
     def log(self, program: str) -> str:
         path = self.root / f"{program}.log"
         return path.read_text() if path.exists() else ""
 
-    def start(
-        self, program: str, *arguments: str, ready: str = "", wrapper: Sequence[str] = ()
-    ) -> subprocess.Popen[bytes]:
+    def start(self, program: str, *arguments: str, ready: str = "", wrapper: Sequence[str] = ()) -> Process:
         """Waits until the program has logged `ready`, if that is given."""
-        command, logged = [*wrapper, str(self.binaries / program), *arguments], len(self.log(program))
-        with (self.root / f"{program}.log").open("ab") as log:
-            process = subprocess.Popen(command, cwd=self.root, env=self.environment, stdout=log, stderr=log)
+        command = [*wrapper, str(self.binaries / program), *arguments]
+        process = Process(command, self.root / f"{program}.log", cwd=self.root, env=self.environment)
         self.stack.enter_context(process)
         self.stack.callback(process.terminate if os.environ.get("BENCH_LETS_PROGRAMS_EXIT") else process.kill)
         if self.cgroup and program == "coordinator":
             (self.cgroup / "cgroup.procs").write_text(str(process.pid))
         if ready:
-            wait_for(lambda: ready in self.log(program)[logged:] or process.poll() is not None, program, 1800)
-            if process.returncode is not None:
-                raise SystemExit(f"{program} did not start: {self.log(program)[-2000:]}")
+            # A large database may have to be repaired first.
+            process.wait_for_log(ready, 1800)
         return process
 
-    def serve(
-        self, *settings: str, ready: str = "Coordinator ready", wrapper: Sequence[str] = ()
-    ) -> subprocess.Popen[bytes]:
+    def serve(self, *settings: str, ready: str = "Coordinator ready", wrapper: Sequence[str] = ()) -> Process:
         options = (f"--set={setting}" for setting in [*settings, *LOOPBACK])
         return self.start("coordinator", *options, ready=ready, wrapper=wrapper)
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A coordinator with storage nodes on this machine, for scripts/start, scripts/demo and benchmarks.
+# A coordinator with storage nodes on this machine, for scripts/start, scripts/demo and scripts/check-examples.
 
 # shellcheck source=scripts/lib/common.sh
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"

@@ -10,7 +10,9 @@ from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from support import TIMEOUT, wait_for
+from support import TIMEOUT
+
+from lib.launcher import Process
 
 TUNSETIFF = 0x400454CA
 IFF_TUN = 0x1
@@ -21,26 +23,6 @@ LIBC = ctypes.CDLL(None, use_errno=True)
 def enter(namespace):
     if LIBC.setns(namespace.fileno(), 0) != 0:
         raise OSError(ctypes.get_errno(), "cannot enter a network namespace")
-
-
-class Process:
-    """A program in the background, with its log."""
-
-    def __init__(self, log_file, command, **options):
-        self.log_file = log_file
-        with log_file.open("wb") as log:
-            self.child = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **options)
-
-    def log(self):
-        return self.log_file.read_text(errors="replace")
-
-    def wait_for_log(self, message):
-        wait_for(lambda: message in self.log() or self.child.poll() is not None, pause=0.1)
-        assert message in self.log(), f"{self.log_file.stem} has exited"
-
-    def kill(self):
-        self.child.kill()
-        self.child.wait()
 
 
 class Machine:
@@ -89,7 +71,7 @@ class Machine:
 
     def start(self, name, command, env=None, **options):
         log_file = self.directory / f"{name}-{len(self.processes)}.log"
-        process = Process(log_file, self._inside(command), env=self.environment | (env or {}), **options)
+        process = Process(self._inside(command), log_file, env=self.environment | (env or {}), **options)
         self.processes.append(process)
         return process
 

@@ -119,7 +119,7 @@ class Gateway:
         wait_for(self._is_ready)
 
     def _is_ready(self):
-        assert self.process.child.poll() is None, "the gateway has exited"
+        self.process.require_running()
         try:
             status, _ = self.host.request("GET", f"http://{METRICS}/ready")
         except ConnectionError:

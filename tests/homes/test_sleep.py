@@ -31,12 +31,12 @@ def test_night_costs_less_than_a_quarter_of_the_bytes_on_the_laptop(internet):
     cluster.wait_until_two_nodes_may_fail()
 
     held, before = len(laptop.chunks()) * FILE_SIZE, sent_by(nodes)
-    laptop.process.child.send_signal(signal.SIGSTOP)
+    laptop.process.send_signal(signal.SIGSTOP)
     wait_for(cluster.problems, lambda found: laptop.id in found.get("nodes_asleep", ""), pause=1)
     time.sleep(NIGHT)
     cluster.wait_for_status(lambda status: status.can_read == "yes" and "any 1 node" in status.may_fail)
     assert "nodes_dead" not in cluster.problems()
-    laptop.process.child.send_signal(signal.SIGCONT)
+    laptop.process.send_signal(signal.SIGCONT)
     cluster.wait_until_two_nodes_may_fail()
 
     cost = sent_by(nodes) - before

@@ -1,7 +1,7 @@
 //! Compares three replicas of the coordinator with three members of etcd. Both run on this machine, over loopback, with
 //! data on the same disk, and alternate under the same load, which this program generates.
 //!
-//! `scripts/compare-etcd` builds the programs and calls this one. `plan` lists the comparisons, `api` defines the
+//! `scripts/bench etcd` builds the programs and calls this one. `plan` lists the comparisons, `api` defines the
 //! operations, `load` and `outage` measure.
 
 use std::fs;

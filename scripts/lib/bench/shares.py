@@ -1,7 +1,5 @@
-#!/usr/bin/env python3
-"""Measures how much a busy team delays the writes of another one, on one secure replica on this machine."""
+"""Fair shares of a replica."""
 
-import argparse
 import http.client
 import json
 import multiprocessing
@@ -11,15 +9,26 @@ import statistics
 import time
 from collections.abc import Iterator
 from itertools import islice
-from pathlib import Path
 
+from lib.bench.common import Benchmarks, Options, add_count, binaries, print_header, print_row
 from lib.deployment import Deployment, deployed
 
 # Connections of the busy team, files in each request, and chunks of each file.
 LOADS = [(0, 0, 0), (32, 1, 1), (16, 500, 1), (16, 20, 100)]
 
 
-def register(network: Deployment, token: str, files: int, chunks: int) -> Iterator[float]:
+def register(benchmarks: Benchmarks) -> None:
+    add_count(benchmarks.add("shares", measure), "--writes", 60, "writes of the quiet team beside each flood")
+
+
+def measure(options: Options) -> None:
+    """The delay that a busy team causes for the writes of another, on one secure replica."""
+    print_header("connections x files x chunks", "first write, ms", "median", "90 %", "busy files/s, alone", "shared")
+    for load in LOADS:
+        measure_load(*load, options.writes)
+
+
+def register_files(network: Deployment, token: str, files: int, chunks: int) -> Iterator[float]:
     """Yields the seconds of one request after another."""
     connection = http.client.HTTPSConnection(
         network.endpoint.split("//")[1], context=ssl.create_default_context(cafile=network.ca)
@@ -46,14 +55,14 @@ def register(network: Deployment, token: str, files: int, chunks: int) -> Iterat
         yield time.monotonic() - began
 
 
-def measure(binaries: Path, connections: int, files: int, chunks: int) -> None:
-    with deployed(binaries, is_secure=True) as network:
+def measure_load(connections: int, files: int, chunks: int, writes: int) -> None:
+    with deployed(binaries(), is_secure=True) as network:
         forks, token, quiet = multiprocessing.get_context("fork"), network.token("client"), network.token("client")
         done = forks.Value("q")
 
         def flood() -> None:
             os.nice(10)
-            for _ in register(network, token, files, chunks):
+            for _ in register_files(network, token, files, chunks):
                 with done.get_lock():
                     done.value += files
 
@@ -63,19 +72,15 @@ def measure(binaries: Path, connections: int, files: int, chunks: int) -> None:
             network.stack.callback(process.kill)
         time.sleep(3)
         alone, began, times = done.value, time.monotonic(), []
-        for seconds in islice(register(network, quiet, 1, 1), 60):
+        for seconds in islice(register_files(network, quiet, 1, 1), writes):
             times.append(seconds * 1000)
             time.sleep(0.1)
         shared = (done.value - alone) / (time.monotonic() - began)
-        print(
-            f"| {connections} x {files} x {chunks} | {times[0]:.0f} | {statistics.median(times):.1f} |",
-            f"{sorted(times)[53]:.1f} | {alone / 3:,.0f} | {shared:,.0f} |",
+        print_row(
+            f"{connections} x {files} x {chunks}",
+            f"{times[0]:.0f}",
+            f"{statistics.median(times):.1f}",
+            f"{sorted(times)[(writes - 1) * 9 // 10]:.1f}",
+            f"{alone / 3:,.0f}",
+            f"{shared:,.0f}",
         )
-
-
-parser = argparse.ArgumentParser(description=__doc__)
-parser.add_argument("binaries", type=Path, help="directory with optimized builds of coordinator and store")
-directory = parser.parse_args().binaries
-print("| connections x files x chunks | first write, ms | median | 90 % | busy files/s, alone | shared |")
-for load in LOADS:
-    measure(directory, *load)

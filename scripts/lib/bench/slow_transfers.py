@@ -1,19 +1,32 @@
-"""Runs 100 slow uploads and 100 slow downloads, and times small requests beside them."""
+"""A gateway with many slow clients."""
 
 import http.client
 import os
 import socket
 import statistics
-import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from pathlib import Path
 
+from lib.bench.common import KIB, MIB, Benchmarks, Options, add_count, binaries
 from lib.deployment import deployed
 
-CONTENT, STEP, PAUSE = os.urandom(12 << 20), 64 << 10, 0.25
+STEP = 64 * KIB
+PAUSE = 0.25
+
+
+def register(benchmarks: Benchmarks) -> None:
+    parser = benchmarks.add("slow-transfers", measure)
+    add_count(parser, "--transfers", 200, "concurrent transfers, of which half are uploads")
+    add_count(parser, "--mib", 12, "size of each")
+
+
+def measure(options: Options) -> None:
+    """A gateway's memory and latency beside many transfers of 256 KiB/s, with and without encryption."""
+    content = os.urandom(options.mib * MIB)
+    measure_gateway(content, options.transfers)
+    measure_gateway(content, options.transfers, "--encryption-key=content.key")
 
 
 def connect(url: str) -> http.client.HTTPConnection:
@@ -33,28 +46,29 @@ def timed(url: str, method: str, name: str, body: bytes | Iterator[bytes] | None
     return time.monotonic() - began
 
 
-def pieces() -> Iterator[bytes]:
-    for start in range(0, len(CONTENT), STEP):
+def pieces(content: bytes) -> Iterator[bytes]:
+    for start in range(0, len(content), STEP):
         time.sleep(PAUSE)
-        yield CONTENT[start : start + STEP]
+        yield content[start : start + STEP]
 
 
-def transfer(url: str, number: int) -> None:
+def transfer(url: str, number: int, content: bytes) -> None:
     if number % 2:
-        timed(url, "PUT", str(number), (os.urandom(8) + piece[8:] for piece in pieces()))
+        timed(url, "PUT", str(number), (os.urandom(8) + piece[8:] for piece in pieces(content)))
         return
     with closing(connect(url)) as connection:
         connection.request("GET", "/files/large")
         response = connection.getresponse()
-        assert all(response.read(STEP) == piece for piece in pieces())
+        assert all(response.read(STEP) == piece for piece in pieces(content))
 
 
-def measure(*options: str) -> None:
-    with ThreadPoolExecutor(200) as pool, deployed(Path(sys.argv[1])) as network:
+def measure_gateway(content: bytes, transfers: int, *options: str) -> None:
+    with ThreadPoolExecutor(transfers) as pool, deployed(binaries()) as network:
         network.run("coordinator", "key", "create", "content.key")
         gateway = network.add_gateway(*options)
-        timed(gateway.http, "PUT", "large", CONTENT)
-        began, jobs = time.monotonic(), [pool.submit(transfer, gateway.http, number) for number in range(200)]
+        timed(gateway.http, "PUT", "large", content)
+        began = time.monotonic()
+        jobs = [pool.submit(transfer, gateway.http, number, content) for number in range(transfers)]
         puts, gets = [], []
         while not all(job.done() for job in jobs):
             puts.append(timed(gateway.http, "PUT", "small", os.urandom(4096)))
@@ -62,13 +76,9 @@ def measure(*options: str) -> None:
             time.sleep(PAUSE)
         for job in jobs:
             job.result()
-        peak = int(Path(f"/proc/{gateway.process.pid}/status").read_text().split("VmHWM:")[1].split()[0]) >> 10
+        peak = gateway.process.memory_mib("VmHWM")
         print(f"{'encrypted' if options else 'plain'}: all done in {time.monotonic() - began:.0f} s, peak {peak} MiB")
         for name, times in [("put", puts), ("get", gets)]:
             print(
                 f"  small {name}: median {statistics.median(times) * 1000:.0f} ms, longest {max(times) * 1000:.0f} ms"
             )
-
-
-measure()
-measure("--encryption-key=content.key")

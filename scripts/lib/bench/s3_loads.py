@@ -1,4 +1,4 @@
-"""The requests that `compare` sends. Links are signed beforehand, so the client takes little CPU time."""
+"""The requests to the S3 servers. Links are signed beforehand, so the client takes little CPU time."""
 
 import http.client
 import os
@@ -11,9 +11,9 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-from lib.gateway.systems import BUCKET, System
+from lib.bench.common import KIB, MIB
+from lib.bench.s3_systems import BUCKET, System
 
-KIB, MIB = 1 << 10, 1 << 20
 METHODS = {"put_object": "PUT", "get_object": "GET", "list_objects_v2": "GET", "delete_object": "DELETE"}
 LISTED_KEY = re.compile(rb"<Key>([^<]*)</Key>")
 
