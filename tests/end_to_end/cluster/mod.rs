@@ -16,5 +16,6 @@ mod slow_connections;
 mod slow_writes;
 mod snapshots;
 mod storage;
+mod unready;
 
 pub(crate) use files::assert_all_registered;

@@ -15,6 +15,7 @@ mod inventories;
 mod message_size;
 mod middleware;
 mod recovery;
+mod rotation;
 mod server;
 mod status;
 mod stream_age;

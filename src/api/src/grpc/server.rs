@@ -28,6 +28,7 @@ use super::handlers::Handlers;
 use super::heartbeat_streams::HeartbeatStreams;
 use super::inventories::Inventories;
 use super::middleware::RpcSchemas;
+use super::rotation;
 use crate::auth::Gate;
 use crate::connections::incoming;
 use crate::health::HealthChecks;
@@ -109,7 +110,7 @@ pub enum ServeError {
 }
 
 /// Serves until `shutdown`, then waits up to [`Options::drain`] for requests to finish. The gRPC health service reports
-/// the readiness of `checks`. `around` is the outermost layer; it sees every request first and every response last, for
+/// the readiness of `checks`, and connections are closed while it is not ready. `around` is the outermost layer; it sees every request first and every response last, for
 /// metrics.
 ///
 /// # Errors
@@ -135,26 +136,29 @@ where
     set_serving(&reporter, false).await;
     let stopping = CancellationToken::new();
     let dispatcher = dispatcher(&service, &stopping, health_server, &options)?;
-    let server = Server::builder()
+    let routes = tower::util::MapRequest::new(around.layer(dispatcher), |request: Request<Body>| {
+        request.map(super::middleware::fail_on_reset)
+    });
+    let builder = Server::builder()
         .max_connection_age(options.max_connection_age)
         .max_concurrent_streams(options.max_streams_per_connection)
         // All calls can time out during a pause. By default, 21 of them would end the connection with its other calls.
         .http2_max_pending_accept_reset_streams(Some(options.max_streams_per_connection as usize))
         .http2_keepalive_interval(Some(options.keepalive_interval))
-        .http2_keepalive_timeout(Some(options.keepalive_timeout))
-        .serve_with_incoming_shutdown(
-            tower::util::MapRequest::new(around.layer(dispatcher), |request: Request<Body>| {
-                request.map(super::middleware::fail_on_reset)
-            }),
-            incoming(
-                "grpc",
-                listener,
-                options.tls,
-                options.max_connections,
-                options.greeting_timeout,
-            ),
-            stopping.clone().cancelled_owned(),
-        );
+        .http2_keepalive_timeout(Some(options.keepalive_timeout));
+    let connections = incoming(
+        "grpc",
+        listener,
+        options.tls,
+        options.max_connections,
+        options.greeting_timeout,
+    );
+    let start = move |connections, closing: CancellationToken| {
+        builder
+            .clone()
+            .serve_with_incoming_shutdown(routes.clone(), connections, closing.cancelled_owned())
+    };
+    let server = rotation::serve(connections, checks.keep_alive(), &stopping, start);
     let stop = async {
         let reporting = report_readiness(reporter.clone(), checks);
         tokio::select! {

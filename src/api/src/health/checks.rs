@@ -2,9 +2,11 @@
 
 use std::sync::{Arc, OnceLock};
 
+use tokio::sync::watch;
 use zephyrfs_core::Engine;
 use zephyrfs_core::engine::EngineStatus;
 
+use super::keep_alive;
 use super::lifecycle::{Lifecycle, Phase};
 use super::report::{Check, Report};
 use super::watchdog::Watchdog;
@@ -16,6 +18,7 @@ pub struct HealthChecks {
     watchdog: Watchdog,
     /// Set once the database is open. The health port responds before that.
     engine: Arc<OnceLock<Arc<dyn Engine>>>,
+    keep_alive: watch::Sender<bool>,
 }
 
 impl HealthChecks {
@@ -25,6 +28,7 @@ impl HealthChecks {
             lifecycle,
             watchdog,
             engine: Arc::new(OnceLock::new()),
+            keep_alive: watch::Sender::new(true),
         }
     }
 
@@ -49,6 +53,16 @@ impl HealthChecks {
             ("listeners", self.listeners_check()),
             ("consensus", consensus_check(self.engine_status().as_ref())),
         ])
+    }
+
+    /// Returns a value that is false while the APIs should close their connections, because this replica is not ready.
+    pub fn keep_alive(&self) -> watch::Receiver<bool> {
+        self.keep_alive.subscribe()
+    }
+
+    /// Updates [`Self::keep_alive`] until the future is dropped.
+    pub async fn follow_readiness(self) {
+        keep_alive::follow(|| self.ready().is_healthy(), &self.keep_alive).await;
     }
 
     /// All checks.

@@ -5,6 +5,7 @@
 //! serves the reports and the metrics on a separate port.
 
 mod checks;
+mod keep_alive;
 mod lifecycle;
 mod report;
 mod routes;

@@ -61,7 +61,7 @@ impl Rest {
         options: RestOptions,
     ) -> Result<Self, RestError> {
         let RestOptions {
-            server,
+            mut server,
             gate,
             open_addresses,
             max_body_size,
@@ -71,6 +71,7 @@ impl Rest {
             allowed_hosts,
             file_manager_url,
         } = options;
+        server.keep_alive = Some(health.keep_alive());
         let cors = cors::layer(&cors_origins)?;
         let (router, mut description) = described_routes();
         openapi::complete(&mut description, service.limits());

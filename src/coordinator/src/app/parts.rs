@@ -135,6 +135,10 @@ impl<'c> Parts<'c> {
         let engine = opened.engine();
         self.metrics.observe(&engine)?;
         self.checks.observe(Arc::clone(&engine));
+        let checks = self.checks.clone();
+        self.tasks
+            .background
+            .supervise("readiness", move || checks.follow_readiness());
         let metrics = self.metrics.clone();
         self.tasks
             .background

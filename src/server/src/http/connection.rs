@@ -11,7 +11,7 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::TcpStream;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_io_timeout::TimeoutStream;
 use tokio_util::sync::CancellationToken;
 use tower::util::MapRequest;
@@ -69,15 +69,24 @@ pub(super) async fn serve(
         }
         request
     });
+    let is_kept = options.keep_alive.as_ref().is_none_or(|kept| *kept.borrow());
     let connection = http1::Builder::new()
+        .keep_alive(is_kept)
         .timer(timer)
         .header_read_timeout(options.header_timeout)
         .max_buf_size(options.buffer_size)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(app));
     let mut connection = pin!(connection);
+    let closing = async {
+        tokio::select! {
+            () = stop.graceful.cancelled() => {}
+            // A connection that is not kept still gets an answer to its first request.
+            () = end_of_keep_alive(options.keep_alive.clone()), if is_kept => {}
+        }
+    };
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
-        () = stop.graceful.cancelled() => {
+        () = closing => {
             connection.as_mut().graceful_shutdown();
             tokio::select! {
                 ended = connection.as_mut() => ended,
@@ -89,4 +98,14 @@ pub(super) async fn serve(
     if let Err(error) = ended {
         tracing::debug!(listener = options.name, %error, "Connection failed");
     }
+}
+
+/// Waits until [`ServerOptions::keep_alive`] is false.
+async fn end_of_keep_alive(keep_alive: Option<watch::Receiver<bool>>) {
+    if let Some(mut keep_alive) = keep_alive
+        && keep_alive.wait_for(|is_kept| !is_kept).await.is_ok()
+    {
+        return;
+    }
+    std::future::pending().await
 }

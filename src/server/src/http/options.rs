@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tokio::sync::watch;
 use zephyrfs_tls::{Acceptor, Port};
 
 /// Limits and timeouts of an HTTP server. The defaults are those of the configuration.
@@ -25,6 +26,8 @@ pub struct ServerOptions {
     pub write_timeout: Duration,
     /// Maximum time for requests to finish when the server stops.
     pub drain_timeout: Duration,
+    /// While this is false, each connection is closed after its request, so that a load balancer can move its client.
+    pub keep_alive: Option<watch::Receiver<bool>>,
 }
 
 impl ServerOptions {
@@ -39,6 +42,7 @@ impl ServerOptions {
             idle_timeout: Duration::from_secs(620),
             write_timeout: Duration::from_secs(30),
             drain_timeout: Duration::from_secs(10),
+            keep_alive: None,
         }
     }
 }
