@@ -315,6 +315,9 @@ pub struct Replica {
     pub rows: ::core::option::Option<StateDigest>,
     #[prost(enumeration = "Compaction", tag = "14")]
     pub compaction: i32,
+    /// Its disk has less free space than its reserve.
+    #[prost(bool, tag = "15")]
+    pub is_nearly_full: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StateDigest {

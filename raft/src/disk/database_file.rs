@@ -7,6 +7,8 @@ use std::ops::Bound;
 use redb::backends::FileBackend;
 use redb::{BackendError, StorageBackend};
 
+use super::ballast::Ballast;
+
 /// A database file.
 ///
 /// After a failed write, Linux marks the pages as clean. The next process would read content that is not on disk, and build on it
@@ -15,14 +17,16 @@ use redb::{BackendError, StorageBackend};
 pub struct DatabaseFile {
     backend: FileBackend,
     file: File,
+    ballast: Ballast,
 }
 
 impl DatabaseFile {
-    pub(super) fn new(file: File) -> Result<Self, redb::DatabaseError> {
+    pub(super) fn new(file: File, ballast: Ballast) -> Result<Self, redb::DatabaseError> {
         let clone = file.try_clone().map_err(redb::StorageError::Io)?;
         Ok(Self {
             backend: FileBackend::new(clone)?,
             file,
+            ballast,
         })
     }
 
@@ -57,7 +61,7 @@ impl StorageBackend for DatabaseFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.check(self.backend.set_len(len))
+        self.check(self.ballast.write(|| self.backend.set_len(len)))
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -65,7 +69,7 @@ impl StorageBackend for DatabaseFile {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.check(self.backend.write(offset, data))
+        self.check(self.ballast.write(|| self.backend.write(offset, data)))
     }
 
     fn close(&self) -> io::Result<()> {

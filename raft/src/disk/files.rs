@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use zephyrfs_journal::{Directory, Storage};
 
+use super::ballast::{Ballast, WithBallast};
 use super::{Backend, DatabaseFile, DatabaseKind, Disk, DiskSpace, JournalKind};
 use crate::error::{Doing, StoreError};
 
@@ -24,6 +25,7 @@ const SPACE_VALIDITY: Duration = Duration::from_millis(5);
 /// `coordinator.journal.new` is an unfinished copy.
 ///
 /// `coordinator.new.db` is a database that is being created. `coordinator.damaged.db`, `coordinator.damaged.log.db` and `coordinator.damaged.journal` are replaced data.
+/// `coordinator.ballast` only holds space.
 #[derive(Debug, Clone)]
 pub struct Files {
     state: PathBuf,
@@ -42,6 +44,7 @@ pub struct Files {
     reached: PathBuf,
     checksums: PathBuf,
     incoming_checksums: PathBuf,
+    ballast: Ballast,
     space: Arc<Mutex<Option<(Instant, DiskSpace)>>>,
     /// Device and inode of the state that was opened or installed last.
     state_inode: Arc<Mutex<Option<(u64, u64)>>>,
@@ -77,9 +80,26 @@ impl Files {
             reached: state.with_extension("reached"),
             checksums: state.with_extension("checksums"),
             incoming_checksums: state.with_extension("incoming.checksums"),
+            ballast: Ballast::at(state.with_extension("ballast")),
             space: Arc::default(),
             state_inode: Arc::default(),
             state,
+        })
+    }
+
+    /// Sets space aside for the case that another program fills the disk, as far as there is room.
+    ///
+    /// # Errors
+    /// If the file system cannot allocate the space.
+    pub fn refill_ballast(&self) -> io::Result<()> {
+        let space = DiskSpace::of(&self.state)?;
+        self.ballast.refill(space, self.size(DatabaseKind::State))
+    }
+
+    fn journal_at(&self, path: &Path) -> Box<dyn Storage> {
+        Box::new(WithBallast {
+            inner: Directory::new(path),
+            ballast: self.ballast.clone(),
         })
     }
 
@@ -136,12 +156,11 @@ impl Disk for Files {
 
     fn open(&self, kind: DatabaseKind) -> Result<Backend, StoreError> {
         let path = self.path(kind);
-        let file = File::options()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(path)
+        let mut options = File::options();
+        options.read(true).write(true).create(true).truncate(false);
+        let file = self
+            .ballast
+            .write(|| options.open(path))
             .map_err(|source| file_error("open", path, source))?;
         // A power cut can remove a new file until its directory is synced. The process that created the file may not
         // have done that.
@@ -149,7 +168,7 @@ impl Disk for Files {
         if kind == DatabaseKind::State {
             *self.state_inode.lock() = inode(path).ok();
         }
-        DatabaseFile::new(file)
+        DatabaseFile::new(file, self.ballast.clone())
             .map(Backend::new)
             .doing("open a database file")
     }
@@ -200,13 +219,13 @@ impl Disk for Files {
         let exists = path
             .try_exists()
             .map_err(|source| file_error("look for", path, source))?;
-        Ok(exists.then(|| Box::new(Directory::new(path)) as _))
+        Ok(exists.then(|| self.journal_at(path)))
     }
 
     fn create_journal(&self, kind: JournalKind) -> Result<Box<dyn Storage>, StoreError> {
         let path = self.journal_path(kind);
         std::fs::create_dir(path).map_err(|source| file_error("create", path, source))?;
-        Ok(Box::new(Directory::new(path)))
+        Ok(self.journal_at(path))
     }
 
     fn rename_journal(&self, from: JournalKind, to: JournalKind) -> Result<(), StoreError> {

@@ -15,6 +15,7 @@ macro_rules! forward_locks {
 }
 
 mod backend;
+mod ballast;
 mod checked;
 mod checksums;
 mod copy_on_write;

@@ -17,6 +17,7 @@ mod probing;
 mod proposing;
 mod reading;
 mod scrub;
+mod space;
 mod start;
 mod status;
 mod takeover;
@@ -142,22 +143,6 @@ impl<R: AsyncRuntime> RaftEngine<R> {
 
     fn is_sole_voter(&self) -> bool {
         self.voter_ids() == [self.raft_id]
-    }
-
-    /// Returns the reason why this replica cannot store what the leader sends.
-    fn space_problem(&self) -> Option<String> {
-        let space = self.disk.space();
-        let needed = if !space.has_room_for_log() {
-            "new log entries"
-        } else if self.lacks_space_for_snapshot() {
-            "the snapshot that it needs, beside its current state"
-        } else {
-            return self.snapshot_failure();
-        };
-        let left = space.left();
-        Some(format!(
-            "this replica's disk has no space for {needed} ({left} left); free or add space"
-        ))
     }
 
     /// Leaves the Raft protocol, answers pending commands, writes all rows to disk, and closes the files.

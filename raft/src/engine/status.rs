@@ -39,6 +39,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             .clone()
             .or_else(|| self.not_ready_reason(&metrics, &members))
             .or_else(|| version.refusal());
+        let full_disks = self.full_disks(&members);
         let members = self.member_status(members);
         EngineStatus {
             engine: "raft",
@@ -59,7 +60,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             settings: String::new(),
             not_ready,
             database_problem: None,
-            is_nearly_full: !self.disk.space().has_room(),
+            full_disks,
             failed,
         }
     }

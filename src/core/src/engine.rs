@@ -149,8 +149,8 @@ pub struct EngineStatus {
     pub settings: String,
     /// Reason why an external database takes no writes, although it may serve reads.
     pub database_problem: Option<String>,
-    /// The disk of this replica is so full that it registers no files as the leader.
-    pub is_nearly_full: bool,
+    /// Replicas whose disks are nearly full.
+    pub full_disks: FullDisks,
     /// Reason not to send requests to this replica now; `None` if it is ready.
     pub not_ready: Option<String>,
     /// Reason why this process cannot continue without intervention; `None` if it can.
@@ -164,6 +164,15 @@ impl EngineStatus {
             .as_ref()
             .is_some_and(|comparison| comparison.is_disputed)
     }
+}
+
+/// The replicas that have less free disk space than their reserve.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct FullDisks {
+    /// Their names.
+    pub replicas: Vec<String>,
+    /// The leader is among them, or the others are no majority. Commands that [add data](crate::Command::adds_data) are refused.
+    pub block_new_data: bool,
 }
 
 /// Result of a comparison of the rows of all replicas.

@@ -8,6 +8,7 @@ mod disks;
 mod downloads;
 mod encryption;
 mod file_systems;
+mod full_coordinator;
 mod history;
 mod nodes;
 mod owners;

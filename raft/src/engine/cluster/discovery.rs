@@ -43,6 +43,7 @@ pub(in crate::engine) fn describe(
         settings: settings.to_owned(),
         program_version: env!("CARGO_PKG_VERSION").to_owned(),
         lacks_space: false,
+        is_nearly_full: false,
         is_sole_voter: false,
         writes: None,
         rows: None,
@@ -89,6 +90,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let (has_log, digests) = (!self.log.is_empty(), self.store.digests().latest());
         Replica {
             lacks_space: self.space_problem().is_some(),
+            is_nearly_full: !self.disk.space().has_room(),
             // One that has given way must not make the other cluster give way in turn.
             is_sole_voter: self.is_sole_voter()
                 && !matches!(self.disk.exists(DatabaseKind::Yielded), Ok(true)),

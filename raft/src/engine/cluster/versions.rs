@@ -58,6 +58,12 @@ impl<I: Instant> Versions<I> {
             .map(|(replica, _)| Arc::clone(replica))
     }
 
+    /// Returns true if the last report of any replica meets a condition.
+    pub(in crate::engine) fn any_report(&self, condition: impl Fn(&Replica) -> bool) -> bool {
+        let reports = self.reports();
+        reports.replicas.values().any(|(replica, _)| condition(replica))
+    }
+
     /// Returns the last report of a replica that still answers.
     pub(in crate::engine) fn recent_report_of(&self, raft_id: u64) -> Option<Arc<Replica>> {
         let reports = self.reports();

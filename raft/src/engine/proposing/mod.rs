@@ -235,24 +235,6 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         }
     }
 
-    /// Refuses commands while the disk is nearly full. Deletions are possible for longer than new files.
-    fn check_space(&self, command: &Command) -> Result<(), EngineError> {
-        let space = self.disk.space();
-        let has_room = match command {
-            Command::RegisterFile(_) => space.has_room(),
-            _ => space.has_room_for_log(),
-        };
-        if has_room {
-            return Ok(());
-        }
-        Err(EngineError::Overloaded {
-            reason: format!(
-                "the leader's disk is nearly full ({} left), so nothing was changed; free or add space",
-                space.left()
-            ),
-        })
-    }
-
     /// As the leader, appends an entry that is no command. The state shows whether this was successful.
     pub(super) async fn propose_entry(&self, data: LogData) {
         let Some(leader) = self.leader().filter(|leader| leader.id == self.raft_id) else {

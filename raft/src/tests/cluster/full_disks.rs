@@ -139,6 +139,39 @@ async fn execute(sim: &Simulation, name: &str, proposal: Proposal) {
     written.await.unwrap().unwrap();
 }
 
+#[test]
+fn leader_leaves_the_reserves_of_a_majority_for_deletions() {
+    each_seed(0..1, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        sim.start_all().await;
+        let leader = sim.wait_ready(LONG).await;
+        register_nodes(&sim).await;
+        let mut followers = sim.names();
+        followers.retain(|name| *name != leader);
+
+        sim.running_disk(&followers[0]).set_available(50);
+        sim.advance(Duration::from_secs(2)).await;
+        for name in sim.names() {
+            let full = sim.status(&name).full_disks;
+            assert_eq!(full.replicas, followers[..1], "{name}");
+            assert!(!full.block_new_data, "{name}");
+        }
+        execute(&sim, &leader, file("accepted", 0)).await;
+
+        sim.running_disk(&followers[1]).set_available(50);
+        sim.advance(Duration::from_secs(2)).await;
+        for name in sim.names() {
+            assert!(sim.status(&name).full_disks.block_new_data, "{name}");
+        }
+        let written = sim.call(&leader, |engine| {
+            Box::pin(async move { engine.execute(file("refused", 0), LONG).await })
+        });
+        let refusal = written.await.unwrap().unwrap_err().to_string();
+        assert!(refusal.contains("nearly full"), "{refusal}");
+        execute(&sim, &leader, deletion("accepted")).await;
+    });
+}
+
 /// Registers files that take 60 kB each.
 async fn register_large_files(sim: &Simulation, leader: &str, count: u32) {
     for number in 0..count {

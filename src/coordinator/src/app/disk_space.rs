@@ -1,5 +1,5 @@
-//! Shows the free and the used space for the data. If little is left, the coordinator refuses new files, so another leader takes
-//! over.
+//! Shows the free and the used space for the data, and keeps the ballast filled. If little is left, the coordinator refuses new
+//! files, so another leader takes over.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -30,21 +30,33 @@ pub(super) async fn watch(
     let mut had_room = true;
     let mut had_room_for_snapshot = true;
     let mut has_handed_over = false;
+    let mut has_reported_ballast = false;
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-        let (path, files) = (path.clone(), files.clone());
+        let directory = path.clone();
+        let files = files.clone();
         // A disk that hangs must not block other tasks.
         let measured = panics::blocking(move || {
             let sizes = [DatabaseKind::Log, DatabaseKind::State].map(|kind| files.size(kind));
-            DiskSpace::of(&path).map(|space| (space, sizes))
+            let refilled = files.refill_ballast();
+            DiskSpace::of(&directory).map(|space| (space, sizes, refilled))
         });
-        let Ok(Ok((space, [log, state]))) = measured.await else {
+        let Ok(Ok((space, [log, state], refilled))) = measured.await else {
             continue;
         };
+        if let Err(error) = refilled
+            && !std::mem::replace(&mut has_reported_ballast, true)
+        {
+            tracing::warn!(
+                %error,
+                "Cannot set disk space aside; this replica will stop if another program fills its disk"
+            );
+        }
         shown.set_available(space.available);
         shown.set_used(log, state);
         let DiskSpace { available, reserve } = space;
         if had_room && !space.has_room() {
             tracing::error!(
+                path = %path.display(),
                 available,
                 reserve,
                 "The disk is nearly full, so no files can be registered; free or add space"

@@ -18,6 +18,7 @@ mod expire_nodes;
 mod finish_drains;
 mod forget_expired;
 mod forget_replicas;
+mod growth;
 mod policies;
 mod promote_file;
 mod record_connectivity;

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::BackupFacts;
 use crate::NodeMap;
 use crate::directory::Directory;
+use crate::engine::FullDisks;
 use crate::id::NodeId;
 use crate::placement::PlacementPolicy;
 use crate::repair::ChunkCounts;
@@ -33,8 +34,8 @@ pub struct Facts<'a> {
     pub policy_copies: &'a BTreeSet<u32>,
     /// Number of unknown chunks that are kept until an operator decides.
     pub unknown_chunks: u64,
-    /// The leader's disk is so full that it registers no files.
-    pub is_leader_nearly_full: bool,
+    /// Replicas whose disks are nearly full.
+    pub full_disks: &'a FullDisks,
     /// The state of backups.
     pub backups: BackupFacts,
     /// The replicas that nodes should know.

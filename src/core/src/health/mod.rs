@@ -82,6 +82,11 @@ fn cluster_problems(facts: &Facts<'_>) -> Vec<Problem> {
         let details = Details::Database(reason.to_owned());
         problems.push(Problem::single(ProblemKind::DatabaseRefusesWrites, details));
     }
+    problems.push(Problem {
+        kind: ProblemKind::ReplicaDiskFull,
+        count: facts.full_disks.replicas.len() as u64,
+        details: Details::Replicas(facts.full_disks.replicas.clone()),
+    });
     let upgraded_at = facts.cluster.and_then(|cluster| cluster.upgraded_without_backup);
     if upgraded_at.is_some_and(|at| facts.now.since(at) < ROLLBACK_TIME) {
         problems.push(Problem::single(ProblemKind::NoUpgradeBackup, Details::None));

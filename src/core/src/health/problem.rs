@@ -58,6 +58,7 @@ problem_kinds! {
     DatabaseRefusesWrites, "database_refuses_writes", Critical;
     RepairStopped, "repair_stopped", Critical;
     ReplicasDiffer, "replicas_differ", Critical;
+    ReplicaDiskFull, "replica_disk_full", Warning;
     HealthUnknown, "health_unknown", Warning;
     UnderReplicated, "under_replicated", Warning;
     PoorlySpread, "poorly_spread", Warning;
@@ -170,8 +171,6 @@ pub enum Details {
     NoSpace(Vec<NodeId>),
     /// The nodes that have no space because their disks have failed.
     NoWorkingDisk(Vec<NodeId>),
-    /// The leader's disk is nearly full.
-    LeaderDiskFull,
 }
 
 /// A certificate that expires soon, or has expired.

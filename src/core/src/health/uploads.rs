@@ -15,8 +15,8 @@ use crate::units::ByteSize;
 pub enum CanStore {
     /// The database takes no writes.
     DatabaseReadOnly,
-    /// The leader's disk is nearly full.
-    LeaderDiskFull,
+    /// The disk of the leader, or of too many replicas, is nearly full.
+    ReplicaDiskFull,
     /// No storage node is registered. This is how each cluster begins.
     NoNodes,
     /// It depends on the nodes. The first prospect is for the replication factor, the others for the copies that policies ask for.
@@ -26,7 +26,7 @@ pub enum CanStore {
 impl CanStore {
     pub(super) fn grade(&self) -> Grade {
         match self {
-            Self::DatabaseReadOnly | Self::LeaderDiskFull | Self::NoNodes => Grade::Bad,
+            Self::DatabaseReadOnly | Self::ReplicaDiskFull | Self::NoNodes => Grade::Bad,
             Self::Prospects(prospects) => prospects
                 .iter()
                 .map(Prospect::grade)
@@ -158,9 +158,8 @@ pub(super) fn assess(facts: &Facts<'_>) -> UploadFindings {
     let mut problem = worst_problem(&prospects, facts.nodes);
     let can_store = if facts.database_problem.is_some() {
         CanStore::DatabaseReadOnly
-    } else if facts.is_leader_nearly_full {
-        problem = Some(Problem::single(ProblemKind::UploadsFail, Details::LeaderDiskFull));
-        CanStore::LeaderDiskFull
+    } else if facts.full_disks.block_new_data {
+        CanStore::ReplicaDiskFull
     } else if registered(facts.nodes).next().is_none() {
         problem = None;
         CanStore::NoNodes

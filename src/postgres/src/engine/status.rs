@@ -43,7 +43,6 @@ impl PostgresEngine {
             version,
             failed: seen.startup_error,
             database_problem: self.writes.problem(),
-            is_nearly_full: false,
             ..EngineStatus::default()
         }
     }

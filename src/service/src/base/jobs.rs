@@ -11,9 +11,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use zephyrfs_core::Engine;
 use zephyrfs_core::engine::EngineError;
-use zephyrfs_runtime::{clock, panics};
+use zephyrfs_runtime::{Throttle, clock, panics};
 
 use super::error::ServiceError;
+
+/// Minimum interval between two log lines about the failures of one job. The log may be on the disk whose lack of space they report.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Interval at which a running job's leadership is checked.
 const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -86,6 +89,7 @@ async fn run_while_leading(engine: &dyn Engine, job: &mut impl Job) {
     let mut ticks = tokio::time::interval(job.interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leading: Option<(u64, Instant)> = None;
+    let failures = Throttle::new(LOG_INTERVAL);
     loop {
         ticks.tick().await;
         let status = engine.status();
@@ -104,7 +108,9 @@ async fn run_while_leading(engine: &dyn Engine, job: &mut impl Job) {
             // Commands that are already proposed may still be applied, but the job proposes no others.
             () = until_leadership_lost(engine, status.term) => continue,
         };
-        if let Err(error) = result {
+        if let Err(error) = result
+            && failures.allows(clock::now())
+        {
             tracing::warn!(job = job.name(), %error, "A job failed; it will be retried");
         }
     }

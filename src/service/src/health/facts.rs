@@ -43,7 +43,7 @@ impl Health {
             }),
             policy_copies: statistics.map_or(&no_policies, |statistics| &statistics.policy_copies),
             unknown_chunks: statistics.map_or(0, |statistics| statistics.waiting_deletions),
-            is_leader_nearly_full: statistics.is_some_and(|statistics| statistics.is_nearly_full),
+            full_disks: &status.full_disks,
             backups: BackupFacts {
                 are_failing: statistics.is_some_and(|statistics| statistics.backups_are_failing),
                 last_external: scheduled.last.filter(|_| scheduled.is_external),

@@ -205,8 +205,7 @@ impl Repairer {
             .value
             .policies;
         let copies = policies.0.values().filter_map(|policy| policy.settings.copies);
-        self.findings
-            .set_demands(copies.collect(), self.base.engine.status().is_nearly_full);
+        self.findings.set_policy_copies(copies.collect());
         let mut data_shards = policies
             .0
             .values()

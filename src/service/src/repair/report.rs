@@ -43,8 +43,6 @@ pub struct RepairReport {
     pub backups: BackupSchedule,
     /// Different numbers of copies that policies ask for.
     pub policy_copies: BTreeSet<u32>,
-    /// The leader's disk is so full that it registers no files.
-    pub is_nearly_full: bool,
 }
 
 /// Scheduled backups of a replica.
@@ -148,10 +146,9 @@ impl RepairState {
         self.lock().report.backups = backups;
     }
 
-    /// Stores what decides about new files besides the nodes.
-    pub(super) fn set_demands(&self, policy_copies: BTreeSet<u32>, is_nearly_full: bool) {
-        let report = &mut self.lock().report;
-        (report.policy_copies, report.is_nearly_full) = (policy_copies, is_nearly_full);
+    /// Stores the different numbers of copies that policies ask for.
+    pub(super) fn set_policy_copies(&self, policy_copies: BTreeSet<u32>) {
+        self.lock().report.policy_copies = policy_copies;
     }
 
     /// Stores whether a policy asks for shards.
@@ -288,8 +285,6 @@ pub struct RepairStatistics {
     pub backups: BackupSchedule,
     /// Different numbers of copies that policies ask for.
     pub policy_copies: BTreeSet<u32>,
-    /// The leader's disk is so full that it registers no files.
-    pub is_nearly_full: bool,
 }
 
 /// A pass that has not finished.
@@ -315,7 +310,6 @@ impl From<RepairReport> for RepairStatistics {
             backups_are_failing: report.backups_are_failing,
             backups: report.backups,
             policy_copies: report.policy_copies,
-            is_nearly_full: report.is_nearly_full,
         }
     }
 }

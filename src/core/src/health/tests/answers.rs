@@ -243,9 +243,9 @@ fn answer_about_uploads_follows_placement() {
             "no: the database takes no writes",
         ),
         (
-            healthy().with(|scene| scene.is_leader_nearly_full = true),
+            healthy().full_replica("leader", true),
             Bad,
-            "no: the leader's disk is nearly full",
+            "no: the coordinator's disk is nearly full",
         ),
     ];
     for (scene, grade, text) in rows {

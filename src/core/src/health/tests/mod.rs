@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use super::{BackupFacts, Counts, Diagnosis, Facts, HealthSettings, diagnose};
 use crate::copies::Condition;
 use crate::directory::Directory;
+use crate::engine::FullDisks;
 use crate::id::NodeId;
 use crate::placement::{PlacementPolicy, Spread};
 use crate::repair::ChunkCounts;
@@ -29,7 +30,7 @@ struct Scene {
     policy_copies: BTreeSet<u32>,
     is_restoring: bool,
     unknown_chunks: u64,
-    is_leader_nearly_full: bool,
+    full_disks: FullDisks,
     backups: BackupFacts,
     database_problem: Option<&'static str>,
     replicas_differ: bool,
@@ -54,7 +55,7 @@ fn healthy() -> Scene {
         policy_copies: BTreeSet::new(),
         is_restoring: false,
         unknown_chunks: 0,
-        is_leader_nearly_full: false,
+        full_disks: FullDisks::default(),
         backups: BackupFacts::default(),
         database_problem: None,
         replicas_differ: false,
@@ -74,6 +75,14 @@ impl Scene {
     /// Adds a node, or replaces the one with its id.
     fn node(self, node: TestNode) -> Self {
         self.with(|scene| scene.nodes.push(node))
+    }
+
+    fn full_replica(self, name: &str, block_new_data: bool) -> Self {
+        let full_disks = FullDisks {
+            replicas: vec![name.to_owned()],
+            block_new_data,
+        };
+        self.with(|scene| scene.full_disks = full_disks)
     }
 
     fn only_nodes(self, nodes: impl IntoIterator<Item = TestNode>) -> Self {
@@ -130,7 +139,7 @@ impl Scene {
             }),
             policy_copies: &self.policy_copies,
             unknown_chunks: self.unknown_chunks,
-            is_leader_nearly_full: self.is_leader_nearly_full,
+            full_disks: &self.full_disks,
             backups: self.backups,
             directory: &self.directory,
             later_nodes: &self.later_nodes,

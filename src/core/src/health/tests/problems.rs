@@ -226,10 +226,8 @@ fn rows_of_uploads() -> Vec<Row> {
             ["uploads_fail, 1: New files cannot be stored: 1 node in service, but an upload needs 2"],
         ),
         row(
-            healthy()
-                .fill_levels([87; 4])
-                .with(|scene| scene.is_leader_nearly_full = true),
-            ["uploads_fail, 1: New files cannot be stored: the leader's disk is nearly full"],
+            healthy().full_replica("follower", false),
+            ["replica_disk_full, 1: Replicas of the coordinator have a nearly full disk: follower"],
         ),
         row(
             healthy().fill_levels([87; 4]),

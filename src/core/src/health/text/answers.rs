@@ -6,8 +6,6 @@ use super::{counted, first_names};
 use crate::health::{Answer, CanRead, CanStore, Caveat, Doubt, Grade, MayFail, Prospect, Space};
 use crate::units::ByteSize;
 
-pub(super) const LEADER_DISK_FULL: &str = "the leader's disk is nearly full";
-
 impl<T: fmt::Display> fmt::Display for Answer<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let finding = &self.finding;
@@ -102,7 +100,7 @@ impl fmt::Display for CanStore {
         };
         match self {
             Self::DatabaseReadOnly => write!(f, "{word}: the database takes no writes"),
-            Self::LeaderDiskFull => write!(f, "{word}: {LEADER_DISK_FULL}"),
+            Self::ReplicaDiskFull => write!(f, "{word}: the coordinator's disk is nearly full"),
             Self::NoNodes => write!(f, "{word}: no storage node is registered"),
             Self::Prospects(prospects) => {
                 let texts: Vec<String> = prospects.iter().map(Prospect::to_string).collect();

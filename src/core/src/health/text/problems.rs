@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::answers::{LEADER_DISK_FULL, describe_space};
+use super::answers::describe_space;
 use super::{counted, first_names};
 use crate::directory::NodeBehind;
 use crate::evidence::BrokenLink;
@@ -43,7 +43,6 @@ impl Problem {
             Details::Space { space, wanted } => describe_space(*space, *wanted),
             Details::NoSpace(nodes) => format!("no space on {}", first_names(nodes)),
             Details::NoWorkingDisk(nodes) => format!("no working disk on {}", first_names(nodes)),
-            Details::LeaderDiskFull => LEADER_DISK_FULL.to_owned(),
         }
     }
 }
@@ -98,6 +97,7 @@ impl ProblemKind {
             Self::DatabaseRefusesWrites => "The database takes no writes",
             Self::RepairStopped => "Repair is stopped, because many nodes failed together",
             Self::ReplicasDiffer => "The replicas have different data, and no majority agrees",
+            Self::ReplicaDiskFull => "Replicas of the coordinator have a nearly full disk",
             Self::HealthUnknown => "The health of the files is not known yet",
             Self::UnderReplicated => "Chunks stay under-replicated",
             Self::PoorlySpread => "Chunks have their copies in too few failure domains",
@@ -170,6 +170,10 @@ impl ProblemKind {
             Self::ReplicasDiffer => {
                 "No chunk is deleted. Start missing replicas, and see `coordinator cluster verify`."
             }
+            Self::ReplicaDiskFull => {
+                "Free or add space on the disk that has their data_path; their logs name it. They recover \
+                 without a restart. Do not delete files in that directory."
+            }
             Self::HealthUnknown => {
                 "The leader has no current counts. `coordinator fsck` checks the files directly."
             }
@@ -210,7 +214,7 @@ impl ProblemKind {
             }
             Self::UploadsFail => {
                 "Start, repair or add storage nodes, or end their maintenance with `coordinator node \
-                 activate ID`. The coordinator needs free disk space too."
+                 activate ID`."
             }
             Self::SpaceLow => {
                 "Add nodes or disks, or delete files and unfinished uploads (`coordinator file list \

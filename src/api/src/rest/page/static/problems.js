@@ -41,6 +41,7 @@ const SECTIONS = {
   repair_stopped: "#repair",
   repair_paused: "#repair",
   replicas_differ: "#replicas",
+  replica_disk_full: "#replicas",
   no_leader: "#replicas",
   leader_stalled: "#replicas",
   replicas_silent: "#replicas",

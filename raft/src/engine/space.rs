@@ -1,0 +1,74 @@
+//! What the replicas may still write while their disks fill up.
+
+use openraft::type_config::AsyncRuntime;
+use zephyrfs_core::Command;
+use zephyrfs_core::engine::{EngineError, FullDisks};
+
+use super::RaftEngine;
+use super::cluster::Members;
+
+impl<R: AsyncRuntime> RaftEngine<R> {
+    /// As the leader, refuses a command for which the disks have no room. The reserve is left for commands that add no data.
+    pub(super) fn check_space(&self, command: &Command) -> Result<(), EngineError> {
+        let space = self.disk.space();
+        let refuse = |cause: String| {
+            Err(EngineError::Overloaded {
+                reason: format!("{cause}, so nothing was changed; free or add space"),
+            })
+        };
+        if !space.has_room_for_log() || command.adds_data() && !space.has_room() {
+            return refuse(format!(
+                "the disk of the coordinator's replica {} is nearly full ({} left)",
+                self.peer.name,
+                space.left()
+            ));
+        }
+        // The list of members is too costly for each write.
+        if command.adds_data() && self.versions.any_report(|replica| replica.is_nearly_full) {
+            let full = self.full_disks(&self.members());
+            if full.block_new_data {
+                let names = full.replicas.join(", ");
+                return refuse(format!(
+                    "the disks of too many of the coordinator's replicas are nearly full ({names})"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the members that have less free space than their reserve, as far as this replica knows.
+    pub(super) fn full_disks(&self, members: &Members) -> FullDisks {
+        let is_full = |id: u64| {
+            if id == self.raft_id {
+                return !self.disk.space().has_room();
+            }
+            let report = self.versions.recent_report_of(id);
+            report.is_some_and(|report| report.is_nearly_full)
+        };
+        let full: Vec<_> = members.all.iter().filter(|member| is_full(member.id)).collect();
+        let leader = self.leader().map(|leader| leader.id);
+        let is_leader_full = full.iter().any(|member| Some(member.id) == leader);
+        let full_voters = full.iter().filter(|member| member.is_voter).count();
+        let lacks_majority = full_voters > 0 && full_voters * 2 >= members.voters().count();
+        FullDisks {
+            replicas: full.iter().map(|member| member.peer.name.clone()).collect(),
+            block_new_data: is_leader_full || lacks_majority,
+        }
+    }
+
+    /// Returns the reason why this replica cannot store what the leader sends.
+    pub(super) fn space_problem(&self) -> Option<String> {
+        let space = self.disk.space();
+        let needed = if !space.has_room_for_log() {
+            "new log entries"
+        } else if self.lacks_space_for_snapshot() {
+            "the snapshot that it needs, beside its current state"
+        } else {
+            return self.snapshot_failure();
+        };
+        let left = space.left();
+        Some(format!(
+            "this replica's disk has no space for {needed} ({left} left); free or add space"
+        ))
+    }
+}

@@ -1,0 +1,55 @@
+//! Commands that a replica refuses first when it runs out of disk space or memory.
+
+use super::{Command, TokenChange};
+use crate::row::TokenKind;
+
+impl Command {
+    /// Returns true if clients can make the state grow without limit by repeating this command. All other commands delete, repair
+    /// or protect data, or keep nodes in service, so they may use the reserves.
+    pub const fn adds_data(&self) -> bool {
+        match self {
+            Self::RegisterFile(_) | Self::BeginUpload(_) | Self::PromoteFile(_) | Self::ComposeFile(_) => {
+                true
+            }
+            Self::ChangeToken(command) => matches!(
+                command.change,
+                TokenChange::Create {
+                    kind: TokenKind::Link(_),
+                    ..
+                }
+            ),
+            Self::RegisterNode(_)
+            | Self::UnregisterNode(_)
+            | Self::SetNodeState(_)
+            | Self::RecordHeartbeats(_)
+            | Self::ExpireNodes(_)
+            | Self::DeleteFile(_)
+            | Self::DeleteFileIf(_)
+            | Self::UpdateChunkLocations(_)
+            | Self::ReleaseChunks(_)
+            | Self::ForgetExpired(_)
+            | Self::AssignReplicas(_)
+            | Self::DeleteCopies(_)
+            | Self::RenewTasks(_)
+            | Self::AbandonTasks(_)
+            | Self::ForgetReplicas(_)
+            | Self::TrimCopies(_)
+            | Self::FinishDrains(_)
+            | Self::RecordInventory(_)
+            | Self::WriteOffNodes(_)
+            | Self::ReviewDisks(_)
+            | Self::UpdateCluster(_)
+            | Self::StartDeletions(_)
+            | Self::AssignVerifications(_)
+            | Self::RecordVerifications(_)
+            | Self::RevokeDeletions(_)
+            | Self::DiscardFiles(_)
+            | Self::ChangePolicy(_)
+            | Self::ApplyPolicies(_)
+            | Self::RecordConnectivity(_)
+            | Self::RecordKnowledge(_) => false,
+            #[cfg(test)]
+            Self::ForgetRequest(_) => false,
+        }
+    }
+}
