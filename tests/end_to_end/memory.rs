@@ -13,7 +13,10 @@ use zephyrfs_tests::{TestNode, until};
 const LIMIT: u64 = 512 << 20;
 
 /// A control group below that of the test.
-struct ControlGroup(PathBuf);
+struct ControlGroup {
+    directory: PathBuf,
+    limit_file: &'static str,
+}
 
 impl ControlGroup {
     fn with_limit(name: &str, bytes: u64) -> Self {
@@ -26,17 +29,24 @@ impl ControlGroup {
                 "memory.limit_in_bytes",
             )
         });
-        let group = Self(parent.join(format!("zephyrfs-{name}-{}", std::process::id())));
-        fs::create_dir(&group.0).unwrap();
-        fs::write(group.0.join(file), bytes.to_string()).unwrap();
+        let group = Self {
+            directory: parent.join(format!("zephyrfs-{name}-{}", std::process::id())),
+            limit_file: file,
+        };
+        fs::create_dir(&group.directory).unwrap();
+        group.set_limit(bytes);
         group
+    }
+
+    fn set_limit(&self, bytes: u64) {
+        fs::write(self.directory.join(self.limit_file), bytes.to_string()).unwrap();
     }
 }
 
 impl Drop for ControlGroup {
     fn drop(&mut self) {
         // After a failure, the replica may still be running.
-        let removed = fs::remove_dir(&self.0);
+        let removed = fs::remove_dir(&self.directory);
         assert!(removed.is_ok() || std::thread::panicking(), "{removed:?}");
     }
 }
@@ -51,7 +61,11 @@ async fn start_limited(name: &str, options: &[&str]) -> (ControlGroup, TestNode)
     ];
     let options = [&patient, options].concat();
     let node = TestNode::start_with(&[], &options).await;
-    fs::write(group.0.join("cgroup.procs"), node.pid().unwrap().to_string()).unwrap();
+    fs::write(
+        group.directory.join("cgroup.procs"),
+        node.pid().unwrap().to_string(),
+    )
+    .unwrap();
     (group, node)
 }
 
@@ -175,6 +189,44 @@ async fn many_explanations_of_a_large_file_stay_within_the_enforced_limit() {
     for response in join_all((0..150).map(|_| rest.get("/api/v1/why/file/image"))).await {
         assert_eq!(response.status, 200, "{response:?}");
     }
+    assert_eq!(node.stop().await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
+async fn replica_at_its_limit_refuses_new_files_but_deletes_and_reads() {
+    let (group, mut node) = start_limited("pressure", &[]).await;
+    let rest = node.rest();
+    let register = async |id: &str| rest.post("/api/v1/files/register", &file(id, 0)).await;
+    assert_eq!(register("old").await.status, 201);
+
+    // The group is not charged for what the replica had before it joined, so the kernel leaves it alone.
+    let status = fs::read_to_string(format!("/proc/{}/status", node.pid().unwrap())).unwrap();
+    let used = status
+        .lines()
+        .find_map(|line| line.strip_prefix("RssAnon:"))
+        .unwrap();
+    let used_kib: u64 = used.trim_end_matches("kB").trim().parse().unwrap();
+    group.set_limit((used_kib << 10) / 10 * 9);
+    let refused = until("new files are refused", async || {
+        Some(register("new").await).filter(|response| response.status == 503)
+    })
+    .await;
+    assert!(
+        refused.body.to_string().contains("of its memory limit"),
+        "{refused:?}"
+    );
+    assert_eq!(rest.get("/api/v1/files/old").await.status, 200);
+    assert_eq!(
+        rest.request("DELETE", "/api/v1/files/old", None).await.status,
+        200
+    );
+
+    group.set_limit(LIMIT);
+    until("new files are accepted again", async || {
+        (register("later").await.status == 201).then_some(())
+    })
+    .await;
     assert_eq!(node.stop().await, Some(0));
 }
 

@@ -92,6 +92,11 @@ impl Service {
         ));
     }
 
+    /// Records the bytes of memory that this process uses, and its limit. Near the limit, new data is slowed down and refused.
+    pub fn record_memory(&self, used: u64, limit: u64) {
+        self.base.memory_pressure.record(used, limit);
+    }
+
     /// Returns the current time of the engine.
     pub fn now(&self) -> Timestamp {
         self.base.now()

@@ -1,9 +1,11 @@
-//! The memory limit of the process: the shares of its parts, and a warning before it is reached.
+//! The memory limit of the process: the shares of its parts, and measurements of how near it is.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
+use zephyrfs_service::Service;
 
 /// Without a limit, the shares are those of the limit in our manifests.
 const ASSUMED_LIMIT: u64 = 512 << 20;
@@ -17,6 +19,12 @@ const MAX_COMMAND_MEMORY: usize = 64 << 20;
 
 /// Percentage of the limit above which a warning is logged.
 const WARN_PERCENT: u64 = 80;
+
+/// Interval between measurements for the service. Writes can take ten megabytes in this time.
+const PRESSURE_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Number of measurements after which the limit is read again. A container can be resized while it runs.
+const MEASUREMENTS_PER_LIMIT: u32 = 25;
 
 /// Returns `configured`, or the limit of the control group if that is 0, in bytes.
 fn limit(configured: u64) -> Option<u64> {
@@ -88,12 +96,29 @@ pub(super) async fn watch(configured: u64, interval: Duration, stop: Cancellatio
     let mut ticks = tokio::time::interval(interval);
     let mut warned = false;
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-        let Some(used) = resident() else { return };
+        let Some(used) = memory_figure("VmRSS:") else {
+            return;
+        };
         let is_high = used.saturating_mul(100) > limit.saturating_mul(WARN_PERCENT);
         if is_high && !warned {
             tracing::warn!(used, limit, "High memory usage: above 80 % of the limit");
         }
         warned = is_high;
+    }
+}
+
+/// Keeps telling the service how much of its limit the process uses.
+pub(super) async fn report_pressure(configured: u64, service: Arc<Service>) {
+    // A low setting may be meant only for the warning.
+    let configured = (configured > 0).then(|| configured.max(ASSUMED_LIMIT));
+    loop {
+        let limit = configured.into_iter().chain(group_limit()).min();
+        for _ in 0..MEASUREMENTS_PER_LIMIT {
+            // The kernel reclaims the pages of files before it ends a process.
+            let used = limit.and_then(|_| memory_figure("RssAnon:"));
+            service.record_memory(used.unwrap_or(0), limit.unwrap_or(u64::MAX));
+            tokio::time::sleep(PRESSURE_INTERVAL).await;
+        }
     }
 }
 
@@ -122,16 +147,11 @@ fn limit_files(groups: &str) -> impl Iterator<Item = PathBuf> {
     })
 }
 
-#[cfg(not(target_os = "linux"))]
-const fn resident() -> Option<u64> {
-    None
-}
-
-#[cfg(target_os = "linux")]
-fn resident() -> Option<u64> {
+/// Returns a figure of this process in bytes; `None` on other systems than Linux.
+fn memory_figure(label: &str) -> Option<u64> {
     // Unlike `statm`, this needs no page size, whose lookup crashes under valgrind.
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix(label))?;
     Some(line.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 

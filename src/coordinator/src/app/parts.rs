@@ -158,12 +158,15 @@ impl<'c> Parts<'c> {
         Ok(())
     }
 
-    pub(super) fn watch_memory(&self) {
+    pub(super) fn watch_memory(&self, service: Arc<Service>) {
         let limit = self.config.health.memory_limit;
         let interval = self.config.health.check_interval;
         self.tasks
             .background
             .supervise_to_end("memory", move |stop| memory::watch(limit, interval, stop));
+        self.tasks
+            .background
+            .supervise("memory pressure", move || memory::report_pressure(limit, service));
     }
 
     /// Creates the service, and starts the tasks that its requests need.

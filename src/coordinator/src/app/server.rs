@@ -55,7 +55,7 @@ pub(super) async fn run(config: &Config, mut signals: SignalThread) -> Result<()
     parts.watch_engine(&opened)?;
     let service = parts.start_service(&engine, ports).await?;
     let jobs = Jobs::new(opened.engine(), parts.tasks.background.stop_token());
-    parts.watch_memory();
+    parts.watch_memory(Arc::clone(&service));
 
     // Requests are accepted before this replica has found its peers. They wait for a leader, or fail with the reason
     // why there is none.

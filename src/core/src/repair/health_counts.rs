@@ -9,15 +9,19 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::num::NonZeroU64;
 
 use super::chunk_counts::adjust;
+use super::unconfirmed::{self, UnconfirmedChunks};
 use super::{ChunkCounts, ChunkSummary, TaskClass};
 use crate::copies::Condition;
 use crate::id::{ChunkId, FileId, Stage};
 use crate::placement::Spread;
 use crate::units::Timestamp;
 
-/// Memory of a chunk that only waits for its first confirmation, and of any other.
-const UNCONFIRMED_BYTES: usize = 26;
+/// Memory of a record.
 const RECORD_BYTES: usize = 100;
+
+/// Share of the memory for chunks that only wait for their first confirmation, in percent. Uploads fill it just when the
+/// engine's buffers are full too.
+const UNCONFIRMED_PERCENT: usize = 25;
 
 /// Current counts of all chunks.
 #[derive(Debug)]
@@ -31,9 +35,10 @@ pub struct HealthCounts {
     max_bytes: usize,
     /// Incremented when changes were missed.
     generation: u32,
-    /// Chunks that are [`ChunkSummary::UNCONFIRMED`], each with its generation, and true if its file is current.
-    unconfirmed: BTreeMap<u64, (u32, bool)>,
-    unconfirmed_in_files: i64,
+    /// Generation in which the last pass started.
+    pass_generation: u32,
+    /// Chunks that are [`ChunkSummary::UNCONFIRMED`].
+    unconfirmed: UnconfirmedChunks,
     records: BTreeMap<u64, Record>,
     sums: Sums,
     /// Chunks beyond the limits, as the last pass found them, and as the current one does.
@@ -74,8 +79,8 @@ impl HealthCounts {
             usual_in_pass: Spread::NONE,
             max_bytes,
             generation: 0,
-            unconfirmed: BTreeMap::new(),
-            unconfirmed_in_files: 0,
+            pass_generation: 0,
+            unconfirmed: UnconfirmedChunks::default(),
             records: BTreeMap::new(),
             sums: Sums::default(),
             untracked: ChunkCounts::default(),
@@ -101,7 +106,7 @@ impl HealthCounts {
         if is_unconfirmed {
             summary.spread = is_current.then_some(Spread::NONE);
         }
-        let is_tracked = is_unconfirmed && self.has_room(&summary);
+        let is_tracked = is_unconfirmed && self.has_room(&summary, is_unconfirmed);
         // Each registered chunk comes here, so the large map is searched only once.
         if !is_tracked || self.records.contains_key(&chunk) {
             self.remove(chunk);
@@ -109,11 +114,9 @@ impl HealthCounts {
         if plain == self.healthy && summary.spread.is_none_or(|spread| spread == self.best_spread) {
             return;
         }
-        let has_room = self.has_room(&summary);
+        let has_room = self.has_room(&summary, is_unconfirmed);
         if has_room && is_unconfirmed {
-            let before = self.unconfirmed.insert(chunk, (generation, is_current));
-            self.unconfirmed_in_files +=
-                i64::from(is_current) - i64::from(before.is_some_and(|(_, was_current)| was_current));
+            self.unconfirmed.insert(chunk, is_current);
         } else if has_room {
             // Uploads and deleted versions are not among the files, but unreadable data must not be overlooked.
             let counts = is_current || summary.condition.is_unreadable();
@@ -140,7 +143,11 @@ impl HealthCounts {
     }
 
     /// The worse a chunk is, the more memory it may fill, so that harmless ones cannot displace it.
-    fn has_room(&self, summary: &ChunkSummary) -> bool {
+    fn has_room(&self, summary: &ChunkSummary, is_unconfirmed: bool) -> bool {
+        let unconfirmed_bytes = self.unconfirmed.len() * unconfirmed::ENTRY_BYTES;
+        if is_unconfirmed && unconfirmed_bytes >= self.max_bytes / 100 * UNCONFIRMED_PERCENT {
+            return false;
+        }
         let percent = match summary.condition {
             Condition::Healthy => 40,
             Condition::Unconfirmed => 70,
@@ -148,7 +155,7 @@ impl HealthCounts {
             Condition::Unavailable => 95,
             Condition::Lost => 100,
         };
-        let used = self.unconfirmed.len() * UNCONFIRMED_BYTES + self.records.len() * RECORD_BYTES;
+        let used = unconfirmed_bytes + self.records.len() * RECORD_BYTES;
         used < self.max_bytes / 100 * percent
     }
 
@@ -160,8 +167,8 @@ impl HealthCounts {
     fn remove(&mut self, chunk: u64) {
         if let Entry::Occupied(record) = self.records.entry(chunk) {
             self.sums.count(&record.remove(), -1);
-        } else if let Some((_, is_current)) = self.unconfirmed.remove(&chunk) {
-            self.unconfirmed_in_files -= i64::from(is_current);
+        } else {
+            self.unconfirmed.remove(chunk);
         }
     }
 
@@ -175,6 +182,10 @@ impl HealthCounts {
         self.has_overflowed = false;
         self.usual_in_pass = self.best_spread;
         self.untracked_in_pass = ChunkCounts::default();
+        if self.pass_generation < self.generation {
+            self.pass_generation = self.generation;
+            self.unconfirmed.doubt_all();
+        }
         self.generation
     }
 
@@ -182,10 +193,7 @@ impl HealthCounts {
     pub fn end_pass(&mut self, generation: u32) {
         self.untracked = std::mem::take(&mut self.untracked_in_pass);
         self.usual_spread = self.usual_in_pass;
-        self.unconfirmed.retain(|_, (seen, is_current)| {
-            self.unconfirmed_in_files -= i64::from(*seen < generation && *is_current);
-            *seen >= generation
-        });
+        self.unconfirmed.remove_doubted();
         self.records.retain(|_, record| {
             let is_stale = record.generation < generation;
             if is_stale {
@@ -218,7 +226,7 @@ impl HealthCounts {
             counts.files.entry(*condition).or_insert(1);
         }
         counts.count(&ChunkSummary::UNCONFIRMED, self.unconfirmed.len() as i64);
-        counts.count_spread(Some(Spread::NONE), self.unconfirmed_in_files);
+        counts.count_spread(Some(Spread::NONE), self.unconfirmed.in_files() as i64);
         let rest = total.saturating_sub(counts.chunks).cast_signed();
         counts.count(&self.healthy, rest);
         counts.count_spread(Some(self.usual_spread), rest);
@@ -313,6 +321,19 @@ mod tests {
         }
         record(&mut health_counts, "lost", Lost, false);
         assert_eq!(health_counts.counts(201).by_condition.get(&Lost), Some(&1));
+    }
+
+    #[test]
+    fn unconfirmed_chunks_take_only_a_quarter_of_the_memory_and_are_still_counted() {
+        let mut health_counts = HealthCounts::new(3, 4_000);
+        let pass = health_counts.start_pass();
+        for number in 0..300 {
+            let chunk = number.to_string().as_str().into();
+            health_counts.record(&chunk, &"f".into(), ChunkSummary::UNCONFIRMED, true);
+        }
+        health_counts.end_pass(pass);
+        assert_eq!(health_counts.unconfirmed.len(), 100);
+        assert_eq!(health_counts.counts(300).unconfirmed, 300);
     }
 
     #[test]

@@ -30,6 +30,7 @@ mod pace;
 mod plan;
 mod rebalance;
 mod replacement;
+mod unconfirmed;
 mod workload;
 
 pub use assess::{ChunkHealth, RepairPolicy, assess};

@@ -49,6 +49,10 @@ impl Base {
         if has_passed(deadline) {
             return Err(missed_before_write());
         }
+        // Before the admission, so that writes that wait here take no place from deletions.
+        if command.adds_data() {
+            self.memory_pressure.wait_for_turn(time_left(deadline)).await?;
+        }
         let _permit = self.admission.admit()?;
         let is_keyed = idempotency.is_some();
         let result = self.execute(command, idempotency, time_left(deadline)).await;

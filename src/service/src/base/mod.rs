@@ -10,6 +10,7 @@ mod identity;
 mod ids;
 mod jobs;
 mod limits;
+mod memory_pressure;
 mod page;
 mod request;
 mod rows;
@@ -28,6 +29,7 @@ use zephyrfs_core::units::Timestamp;
 
 use cluster_state::ClusterState;
 use engine::Admission;
+use memory_pressure::MemoryPressure;
 use searches::Searches;
 
 pub use deadline::DEFAULT_TIMEOUT;
@@ -57,6 +59,7 @@ pub(crate) struct Base {
     pub(crate) configured: Arc<Settings>,
     pub(crate) cluster_state: ClusterState,
     pub(crate) ids: IdSource,
+    pub(crate) memory_pressure: MemoryPressure,
     /// See [`Self::has_version`].
     known_version: AtomicU32,
     /// Number of proposed commands by name and outcome.
@@ -83,6 +86,7 @@ impl Base {
             known_version: AtomicU32::new(0),
             commands,
             searches: Searches::default(),
+            memory_pressure: MemoryPressure::default(),
         }
     }
 
