@@ -148,6 +148,9 @@ pub struct BackupResponse {
     pub message: String,
     /// Path of the backup on this replica, or its URL.
     pub path: String,
+    /// Name of the replica that wrote the backup, and has the file unless `path` is a URL.
+    #[serde(default)]
+    pub replica: String,
     /// Size of the backup in bytes.
     #[serde(default)]
     #[schema(required)]

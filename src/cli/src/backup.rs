@@ -22,6 +22,7 @@ pub async fn create(session: &mut Session<'_>) -> Result<(), CliError> {
         table::fields([
             ("Result", display::text(&created.message)),
             ("Backup", display::text(&created.path)),
+            ("On replica", display::text(&created.replica)),
             (
                 "Size",
                 display::size(created.size_bytes.try_into().unwrap_or(i64::MAX)),

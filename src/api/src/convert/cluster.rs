@@ -98,7 +98,7 @@ fields!(text: String => { success: true, message: text } for wire::ClusterChange
 const STALE_BACKUP: &str = "Backup written, but it may be stale: this replica could not confirm with a leader that it has all acknowledged writes";
 
 fields!(backup: WrittenBackup => {
-    path, rows,
+    path, replica, rows,
     success: true,
     message: if backup.is_stale { STALE_BACKUP } else { "Backup written" },
     size_bytes: backup.bytes,

@@ -170,6 +170,7 @@ pub(super) fn backups(config: &Config) -> Result<BackupSettings, AppError> {
         .map_err(AppError::RecoveryKey)?;
     Ok(BackupSettings {
         location: config.backup_location(),
+        replica: config.cluster.name.clone(),
         origins: origin::origins(config),
         is_group_readable: config.backup.group_readable,
         on_nodes: key.map(|key| NodeBackupSettings {

@@ -49,6 +49,8 @@ pub use upgrade::UpgradeBackup;
 pub struct BackupSettings {
     /// Directory or bucket.
     pub location: Location,
+    /// Name of this replica.
+    pub replica: String,
     /// Names of the place where this replica runs. Backups from elsewhere may be those of the cluster that this one was copied from.
     pub origins: Vec<String>,
     /// The group may read the backups in a directory.
@@ -61,6 +63,7 @@ impl From<Location> for BackupSettings {
     fn from(location: Location) -> Self {
         Self {
             location,
+            replica: String::new(),
             origins: vec![String::new()],
             is_group_readable: false,
             on_nodes: None,

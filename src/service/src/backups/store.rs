@@ -56,6 +56,8 @@ impl StoredBackup {
 pub struct WrittenBackup {
     /// Full name of the dump: a path or a URL.
     pub path: String,
+    /// Name of the replica that wrote it.
+    pub replica: String,
     /// Length of the dump.
     pub bytes: u64,
     /// Number of rows.
@@ -201,6 +203,7 @@ impl NewBackup<'_> {
     pub async fn finish(
         self,
         index: AppliedIndex,
+        replica: String,
         mut description: Description,
         is_abandoned: impl Fn() -> bool,
     ) -> Result<WrittenBackup, BackupError> {
@@ -239,6 +242,7 @@ impl NewBackup<'_> {
         }
         Ok(WrittenBackup {
             path: full_name,
+            replica,
             bytes,
             rows,
             digest,

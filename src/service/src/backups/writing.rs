@@ -197,12 +197,13 @@ impl Backups {
     ) -> Result<At<WrittenBackup>, ServiceError> {
         let (engine, location) = (Arc::clone(&self.base.engine), self.settings.location.clone());
         let is_group_readable = self.settings.is_group_readable;
+        let replica = self.settings.replica.clone();
         let waiting = AbandonOnDrop::default();
         let abandoned = Arc::clone(&waiting.abandoned);
         let written = in_thread(async move || {
             // Held until the thread ends, even if the caller no longer waits.
             let _permit = permit;
-            let written = write(&*engine, &location, description, &abandoned).await?;
+            let written = write(&*engine, &location, replica, description, &abandoned).await?;
             if is_group_readable && let Err(error) = location.let_group_read() {
                 error!(%error, "Cannot make the backups readable for their group");
             }
@@ -236,6 +237,7 @@ pub(super) async fn in_thread<T: Send + 'static>(
 async fn write(
     engine: &dyn Engine,
     location: &Location,
+    replica: String,
     mut description: Description,
     abandoned: &AtomicBool,
 ) -> Result<At<WrittenBackup>, WriteFailed> {
@@ -264,7 +266,7 @@ async fn write(
         .map_err(BackupError::from)?;
     let index = dump_into(engine, abandoned, |rows| backup.add(rows)).await?;
     let is_abandoned = || abandoned.load(Ordering::Relaxed);
-    let value = backup.finish(index, description, is_abandoned).await?;
+    let value = backup.finish(index, replica, description, is_abandoned).await?;
     Ok(At { index, value })
 }
 
