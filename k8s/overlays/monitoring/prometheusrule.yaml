@@ -24,23 +24,36 @@ spec:
           annotations:
             summary: The coordinators have no leader, so nothing can be written.
             runbook: docs/operations/alerts.md#coordinatorwithoutleader
+        # One replica must stay down: during a rolling update, some replica nearly always is. PostgreSQL lists a killed instance for
+        # five minutes, which does not matter once another one has taken its place.
         - alert: CoordinatorReplicaDown
-          expr: sum without (role) (coordinator_members) > coordinator_healthy_members and coordinator_is_leader == 1
+          expr: >-
+            min by (namespace, job, member) (coordinator_member_healthy) == 0
+            unless on (namespace, job) (coordinator_database_connections and on (namespace, job)
+            max by (namespace, job) (coordinator_healthy_members) >= max by (namespace, job) (coordinator_healthy_members offset 6m))
           for: 2m
           labels: {severity: warning}
           annotations:
-            summary: A replica of the coordinator does not answer.
+            summary: The replica {{ $labels.member }} of the coordinator does not answer.
             runbook: docs/operations/alerts.md#coordinatorreplicadown
         - alert: CoordinatorNoFailureTolerance
           expr: >-
-            coordinator_failure_tolerance == 0 and coordinator_is_leader == 1 and sum without (role) (coordinator_members) >= 3
+            min by (namespace, job, member) (coordinator_member_healthy) == 0
+            and on (namespace, job) (coordinator_failure_tolerance == 0 and coordinator_is_leader == 1
+            and sum without (role) (coordinator_members{role="voter"}) >= 3)
+            unless on (namespace, job) (coordinator_database_connections and on (namespace, job)
+            max by (namespace, job) (coordinator_healthy_members) >= max by (namespace, job) (coordinator_healthy_members offset 6m))
           for: 2m
           labels: {severity: critical}
           annotations:
-            summary: The next failure of a replica stops all writes.
+            summary: Without {{ $labels.member }}, the next failure of a replica stops all writes.
             runbook: docs/operations/alerts.md#coordinatornofailuretolerance
+        # Each replica that was restarted may have handed over its leadership once.
         - alert: CoordinatorLeaderChanges
-          expr: increase(coordinator_leader_changes_total[10m]) > 3
+          expr: >-
+            round(increase(coordinator_leader_changes_total[10m])) > 3
+            unless round(increase(coordinator_leader_changes_total[10m])) - on (namespace, job) group_left ()
+            sum by (namespace, job) ((time() - process_start_time_seconds < bool 660) and coordinator_leader_changes_total) <= 3
           labels: {severity: warning}
           annotations:
             summary: The leader changes often.

@@ -1,4 +1,4 @@
-"""Checks the alerts: their syntax, that each fires when it should, and that each is explained."""
+"""Checks the alerts: their syntax, that each fires when it should and only then, and that each is explained."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import yaml
+
+from lib.manifests.alert_stories import END, INTERVAL, STORIES, Story
 
 RULES = "k8s/overlays/monitoring/prometheusrule.yaml"
 DASHBOARD = "k8s/overlays/monitoring/dashboard.json"
@@ -29,16 +31,17 @@ class Case(NamedTuple):
     fires_at: str = "30m"
 
 
-# A replica with the leader of a cluster of three.
+# The leader of a cluster of three, which loses a follower.
 LEADER = {
     "coordinator_is_leader": "1x100",
+    'coordinator_member_healthy{member="b"}': "1x5 0x100",
     'coordinator_members{role="voter"}': "3x100",
     'coordinator_members{role="learner"}': "0x100",
 }
 CASES = {
     "CoordinatorMissing": Case({"coordinator_has_leader": "1x5"}),
     "CoordinatorWithoutLeader": Case({"coordinator_has_leader": "1x5 0x100"}),
-    "CoordinatorReplicaDown": Case(LEADER | {"coordinator_healthy_members": "3x5 2x100"}),
+    "CoordinatorReplicaDown": Case(LEADER),
     "CoordinatorNoFailureTolerance": Case(LEADER | {"coordinator_failure_tolerance": "1x5 0x100"}),
     "CoordinatorLeaderChanges": Case({"coordinator_leader_changes_total": "0x20 1+1x20"}),
     "CoordinatorLeaderStalls": Case({"coordinator_leader_stalls_total": "0x20 1x20"}),
@@ -116,10 +119,23 @@ def wrong_rules(spec: dict[str, Any]) -> Iterator[str]:
                 test = Path(directory) / f"{name}-{count}.yaml"
                 test.write_text(json.dumps(unit_test(name, time, count)), encoding="utf-8")
                 tests[str(test)] = f"{name} {problem}"
-        # Starting promtool takes longer than a test.
-        if run(promtool, "test", "rules", *tests).returncode != 0:
-            failed = [problem for file, problem in tests.items() if run(promtool, "test", "rules", file).returncode]
-            yield from failed or ["promtool cannot run the tests"]
+        yield from failures(promtool, tests)
+
+        tests = {}
+        for number, story in enumerate(STORIES):
+            test = Path(directory) / f"story-{number}.yaml"
+            test.write_text(json.dumps(story_test(story)), encoding="utf-8")
+            tests[str(test)] = f"{story.name}: expected {' and '.join(story.alerts) or 'no alert'}"
+        yield from failures(promtool, tests)
+
+
+def failures(promtool: str, tests: dict[str, str]) -> list[str]:
+    """Runs files with tests, and returns the descriptions of those that fail."""
+    # Starting promtool takes longer than a test.
+    if run(promtool, "test", "rules", *tests).returncode == 0:
+        return []
+    failed = [problem for file, problem in tests.items() if run(promtool, "test", "rules", file).returncode]
+    return failed or ["promtool cannot run the tests"]
 
 
 def unit_test(name: str, time: str, count: int) -> dict[str, Any]:
@@ -131,6 +147,18 @@ def unit_test(name: str, time: str, count: int) -> dict[str, Any]:
         "rule_files": ["rules.yaml"],
         "evaluation_interval": "1m",
         "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [expected]}],
+    }
+
+
+def story_test(story: Story) -> dict[str, Any]:
+    """Returns a test which expects that only the story's alerts ever fire."""
+    fired = 'group by (alertname) (max_over_time(ALERTS{alertstate="firing"}[1d]))'
+    samples = [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in story.alerts]
+    expected = {"expr": fired, "eval_time": f"{END}s", "exp_samples": samples}
+    return {
+        "rule_files": ["rules.yaml"],
+        "evaluation_interval": f"{INTERVAL}s",
+        "tests": [{"interval": f"{INTERVAL}s", "input_series": story.series(), "promql_expr_test": [expected]}],
     }
 
 

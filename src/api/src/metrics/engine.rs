@@ -90,6 +90,14 @@ pub(super) fn cluster(status: &EngineStatus, leader_changes: u64, scrape: &mut S
          replica.",
         members().filter(|member| member.healthy).count() as f64,
     )?;
+    scrape.gauges(
+        "coordinator_member_healthy",
+        "1 if a replica responds to the leader and has disk space, otherwise 0. Leader only.",
+        ["member"],
+        members()
+            .filter(|_| status.leads)
+            .map(|member| ([&member.name], member.healthy.into())),
+    )?;
     scrape.gauge(
         "coordinator_failure_tolerance",
         "Number of voters that can fail without loss of the quorum.",

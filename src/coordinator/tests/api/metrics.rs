@@ -243,6 +243,8 @@ async fn leader_reports_replication_lag() {
             "coordinator_leader_changes_total 1",
             "coordinator_leader_stalled_seconds 1.5",
             "coordinator_leader_stalls_total 2",
+            "coordinator_member_healthy{member=\"a\"} 1",
+            "coordinator_member_healthy{member=\"c\"} 0",
             "coordinator_replication_lag_entries{member=\"a\"} 0",
             "coordinator_replication_lag_entries{member=\"b\"} 2",
             "coordinator_replication_lag_entries{member=\"c\"} 40",
