@@ -25,7 +25,8 @@ def sum_of_series(response, prefix):
 class Node:
     """A storage node that has joined with an invitation. Its id and zone are its host's name."""
 
-    def __init__(self, cluster, host, *options):
+    def __init__(self, cluster, host, *options, binaries=BINARIES):
+        self.program = binaries / "store"
         self.cluster = cluster
         self.host = host
         self.id = host.name
@@ -36,7 +37,7 @@ class Node:
         self.start()
 
     def start(self):
-        command = [BINARIES / "store", "--data", self.disk, *self.options]
+        command = [self.program, "--data", self.disk, *self.options]
         self.process = self.host.start("store", command, {"STORE_JOIN": self.invitation})
 
     def record(self):
@@ -107,14 +108,15 @@ def wait_for_three_copies(nodes, chunks):
 class Gateway:
     """The program `gateway`. Depending on its arguments, it serves files, is a relay, or both."""
 
-    def __init__(self, cluster, host, *arguments):
+    def __init__(self, cluster, host, *arguments, binaries=BINARIES):
+        self.program = binaries / "gateway"
         self.cluster = cluster
         self.host = host
         self.arguments = arguments
         self.start()
 
     def start(self):
-        command = [BINARIES / "gateway", *self.arguments, "--metrics-listen", METRICS]
+        command = [self.program, *self.arguments, "--metrics-listen", METRICS]
         self.process = self.host.start("gateway", command, self.cluster.client_env)
         wait_for(self._is_ready)
 

@@ -68,10 +68,12 @@ spec:
 {{- end }}
 
 {{- define "zephyrfs.lastRelayPort" -}}
-{{ add 9400 (.Values.relay.maxNodes | default 50) }}
+{{- /* With port 9400, the default makes 50 listeners, which is the limit of some load balancers. */ -}}
+{{ add 9400 (kindIs "invalid" .Values.relay.maxNodes | ternary 49 .Values.relay.maxNodes) }}
 {{- end }}
 
 {{- define "zephyrfs.relay" -}}
+{{- $lastPort := include "zephyrfs.lastRelayPort" . -}}
 {{- $store := (.Files.Get "manifests/storage/statefulset.yaml" | fromYaml).spec.template.spec -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -94,10 +96,11 @@ spec:
           env:
             - {name: COORDINATOR_ENDPOINT, value: "https://coordinator.{{ .Release.Namespace }}.svc:8090"}
             - {name: COORDINATOR_CA_FILE, value: /tls/ca.crt}
-            - {name: GATEWAY_RELAY_PORTS, value: "9401-{{ include "zephyrfs.lastRelayPort" . }}"}
-            - {name: GATEWAY_METRICS_LISTEN, value: "0.0.0.0:8073"}
+            - {name: GATEWAY_RELAY_PORTS, value: "{{ eq $lastPort "9400" | ternary "none" (print "9401-" $lastPort) }}"}
+            - {name: GATEWAY_METRICS_LISTEN, value: "[::]:8073"}
           ports: [{name: tunnels, containerPort: 9400}, {name: metrics, containerPort: 8073}]
           livenessProbe: {httpGet: {path: /live, port: metrics}, initialDelaySeconds: 30, timeoutSeconds: 5}
+          # Keeps succeeding while the coordinators are down, so the relay stays in its Service.
           readinessProbe: {httpGet: {path: /ready, port: metrics}, periodSeconds: 5, timeoutSeconds: 5}
           resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 512Mi}}
           securityContext: {{ toJson (index $store.containers 0).securityContext }}

@@ -26,7 +26,7 @@ INVALID: dict[str, dict[str, Any]] = {
     "relay.host": {"relay": {"enabled": True}, "tls": {"enabled": True, "nodeCaSecretName": "node-ca"}},
     "tls.enabled": {"relay": {"enabled": True, "host": "relay.example"}},
     "host": {"relay": {"host": "relay.example:9400"}},
-    "maxNodes": {"relay": {"maxNodes": 0}},
+    "maxNodes": {"relay": {"maxNodes": -1}},
     "grpc": {"config": {"grpc": {"port": 9000}}},
     "http": {"config": {"http": {"port": 9000}}},
     "metrics_port": {"config": {"health": {"metrics_port": 9000}}},

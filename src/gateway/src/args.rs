@@ -91,6 +91,9 @@ pub(crate) struct Args {
     pub(crate) common: CommonArgs,
 }
 
+/// The alias keeps clap from treating `None` as a missing option.
+type Ports = Option<RangeInclusive<u16>>;
+
 // The options of both the gateway and `gateway relay`.
 #[derive(clap::Args)]
 pub(crate) struct CommonArgs {
@@ -108,12 +111,12 @@ pub(crate) struct CommonArgs {
     /// IP address and port of /live, /ready and /metrics, always without TLS [default: none]
     #[arg(long, env = "GATEWAY_METRICS_LISTEN", value_name = "ADDRESS")]
     pub(crate) metrics_listen: Option<SocketAddr>,
-    /// IP address and port at which nodes connect to the relay [default: port 9400 on all addresses]
+    /// IP address and port at which nodes and clients connect to the relay [default: port 9400 on all addresses]
     #[arg(long, env = "GATEWAY_RELAY_LISTEN", value_name = "ADDRESS")]
     pub(crate) relay_listen: Option<SocketAddr>,
-    /// Ports at which clients connect to the relay; each node gets one
+    /// Further ports of the relay, one for each node. Only programs before 0.20 need them; without those, use `none`
     #[arg(long, env = "GATEWAY_RELAY_PORTS", value_name = "FIRST-LAST", default_value = "9401-9450", value_parser = ports)]
-    pub(crate) relay_ports: RangeInclusive<u16>,
+    pub(crate) relay_ports: Ports,
     /// Maximum number of relayed connections to one node; one client gets at most half of them
     #[arg(
         long,
@@ -184,10 +187,13 @@ fn rate(text: &str) -> Result<NonZeroU64, &'static str> {
         .ok_or("expected a size of at least 10kB, such as 10MB")
 }
 
-fn ports(text: &str) -> Result<RangeInclusive<u16>, &'static str> {
+fn ports(text: &str) -> Result<Ports, &'static str> {
+    if text == "none" {
+        return Ok(None);
+    }
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (first.trim().parse(), last.trim().parse()) {
-        (Ok(first @ 1..), Ok(last)) if first <= last => Ok(first..=last),
-        _ => Err("expected a range of ports such as 9401-9450"),
+        (Ok(first @ 1..), Ok(last)) if first <= last => Ok(Some(first..=last)),
+        _ => Err("expected a range of ports such as 9401-9450, or none"),
     }
 }

@@ -1,7 +1,8 @@
 //! Runs a relay, alone or beside the gateway.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::Router;
 use axum::routing::get;
@@ -11,25 +12,49 @@ use zephyrfs_client::NodeClient;
 use zephyrfs_client::proxy::Proxy;
 use zephyrfs_relay::{Admission, DEFAULT_PORT, Relay, Settings};
 use zephyrfs_server::http::{ServerOptions, serve};
-use zephyrfs_server::{StopSignals, Tasks, listen};
+use zephyrfs_server::{StopSignals, Tasks};
 use zephyrfs_tls::joined::RelayCredentials;
 
 use crate::args::CommonArgs;
 use crate::failure::Failure;
 use crate::gateway::{PROBE_TIMEOUT, USER_AGENT};
 use crate::probes;
-use crate::server::StartError;
+use crate::server::{StartError, bind, chosen_ip};
 
 /// The coordinators know the current tokens and CAs, so the relay need not.
-struct AskCoordinators(Arc<Proxy>);
+#[derive(Clone)]
+pub(crate) struct Coordinators {
+    proxy: Arc<Proxy>,
+    have_answered: Arc<AtomicBool>,
+}
 
-impl Admission for AskCoordinators {
+impl Coordinators {
+    pub(crate) fn new(proxy: Arc<Proxy>) -> Self {
+        Self {
+            proxy,
+            have_answered: Arc::default(),
+        }
+    }
+
+    /// Succeeds if one has answered since the start, which shows that the relay's settings work.
+    ///
+    /// A later outage must not take the relay out of its load balancer, because it still serves the nodes that it has.
+    async fn require_one_answer(&self) -> Result<(), Failure> {
+        if !self.have_answered.load(Ordering::Relaxed) {
+            self.proxy.probe(PROBE_TIMEOUT).await?;
+            self.have_answered.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+}
+
+impl Admission for Coordinators {
     fn check<'a>(&'a self, shown: &'a RelayCredentials) -> BoxFuture<'a, Result<bool, String>> {
         Box::pin(async {
-            let checked = self.0.caller(None, None).api().check_relay_pass(shown).await;
-            checked
-                .map(|checked| checked.is_admitted)
-                .map_err(|error| error.to_string())
+            let checked = self.proxy.caller(None, None).api().check_relay_pass(shown).await;
+            let checked = checked.map_err(|error| error.to_string())?;
+            self.have_answered.store(true, Ordering::Relaxed);
+            Ok(checked.is_admitted)
         })
     }
 }
@@ -37,26 +62,28 @@ impl Admission for AskCoordinators {
 /// Starts a relay that ends with the process.
 pub(crate) fn start(
     args: &CommonArgs,
-    proxy: &Arc<Proxy>,
+    coordinators: Coordinators,
     registry: &Registry,
     tasks: &Tasks,
 ) -> Result<(), StartError> {
     if !args.endpoint.urls().all(|url| NodeClient::is_encrypted(&url)) {
         return Err(StartError::RelayWithoutTls);
     }
-    let ip = args.relay_listen.map(|address| address.ip());
     let address = args
         .relay_listen
-        .unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT)));
-    let listener = listen(ip, address.port()).map_err(|error| StartError::Listen(address, error))?;
+        .unwrap_or(SocketAddr::from((Ipv6Addr::UNSPECIFIED, DEFAULT_PORT)));
+    let listener = bind(address)?;
     let settings = Settings {
-        ip,
+        ip: chosen_ip(address),
         ports: args.relay_ports.clone(),
         connections: args.relay_connections.get(),
         rate: args.relay_rate,
     };
-    let relay = Relay::new(settings, Box::new(AskCoordinators(Arc::clone(proxy))), registry)?;
-    let ports = format!("{}-{}", args.relay_ports.start(), args.relay_ports.end());
+    let relay = Relay::new(settings, Box::new(coordinators), registry)?;
+    let ports = match &args.relay_ports {
+        Some(ports) => format!("{}-{}", ports.start(), ports.end()),
+        None => "none".to_owned(),
+    };
     tracing::info!(address = %listener.local_addr()?, ports, "Relay ready");
     tasks.spawn(relay.serve(listener));
     Ok(())
@@ -74,13 +101,13 @@ pub(crate) async fn serve_alone(args: &CommonArgs) -> Result<(), StartError> {
         None,
     )?;
     let proxy = Arc::new(proxy);
+    let coordinators = Coordinators::new(Arc::clone(&proxy));
     let registry = probes::new_registry()?;
     let tasks = Tasks::default();
     if let Some(address) = args.metrics_listen {
-        let listener =
-            listen(Some(address.ip()), address.port()).map_err(|error| StartError::Listen(address, error))?;
+        let listener = bind(address)?;
         tracing::info!(address = %listener.local_addr()?, "Serving probes and metrics");
-        let app = probe_routes(Arc::clone(&proxy), registry.clone());
+        let app = probe_routes(coordinators.clone(), registry.clone());
         tasks.spawn(serve(
             listener,
             app,
@@ -88,7 +115,7 @@ pub(crate) async fn serve_alone(args: &CommonArgs) -> Result<(), StartError> {
             tasks.stop_token(),
         ));
     }
-    start(args, &proxy, &registry, &tasks)?;
+    start(args, coordinators, &registry, &tasks)?;
     zephyrfs_server::report_started();
     tasks.supervise("directory", async move || {
         if let Err(error) = proxy.probe(PROBE_TIMEOUT).await {
@@ -103,14 +130,8 @@ pub(crate) async fn serve_alone(args: &CommonArgs) -> Result<(), StartError> {
     Ok(())
 }
 
-fn probe_routes(proxy: Arc<Proxy>, registry: Registry) -> Router {
-    let ready = move || async move {
-        proxy
-            .probe(PROBE_TIMEOUT)
-            .await
-            .map(|()| "ready\n")
-            .map_err(Failure::from)
-    };
+fn probe_routes(coordinators: Coordinators, registry: Registry) -> Router {
+    let ready = move || async move { coordinators.require_one_answer().await.map(|()| "ready\n") };
     Router::new()
         .route("/live", get(async || "alive\n"))
         .route("/ready", get(ready))

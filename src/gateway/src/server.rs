@@ -1,7 +1,7 @@
 //! Starts and stops the listeners.
 
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use axum::Router;
 use axum::middleware::from_fn_with_state;
 use futures::FutureExt as _;
 use futures::future::{LocalBoxFuture, join_all};
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tower_http::cors::{AllowHeaders, Any, CorsLayer};
 use zephyrfs_client::{CipherError, ClientError};
@@ -103,7 +104,8 @@ pub(crate) async fn serve_all(args: &Args) -> Result<(), StartError> {
         None => None,
     };
     if args.relay {
-        relay::start(&args.common, &gateway.proxy, &gateway.metrics.registry, &tasks)?;
+        let coordinators = relay::Coordinators::new(Arc::clone(&gateway.proxy));
+        relay::start(&args.common, coordinators, &gateway.metrics.registry, &tasks)?;
     }
     match certificates {
         Some(certificates) => {
@@ -157,9 +159,7 @@ impl Servers {
         app: Router<Arc<Gateway>>,
         certificates: Option<Certificates>,
     ) -> Result<String, StartError> {
-        // `[::]` stands for all addresses, even on a machine without IPv6.
-        let ip = Some(address.ip()).filter(|ip| *ip != Ipv6Addr::UNSPECIFIED);
-        let listener = listen(ip, address.port()).map_err(|error| StartError::Listen(address, error))?;
+        let listener = bind(address)?;
         let scheme = if certificates.is_some() { "https" } else { "http" };
         let url = format!("{scheme}://{}", listener.local_addr()?);
         let tls = match certificates {
@@ -178,6 +178,15 @@ impl Servers {
             .push(serve(listener, app, options, self.stop.clone()).boxed_local());
         Ok(url)
     }
+}
+
+/// Returns `None` for `[::]`, which stands for all addresses, even on a machine without IPv6.
+pub(crate) fn chosen_ip(address: SocketAddr) -> Option<IpAddr> {
+    Some(address.ip()).filter(|ip| *ip != Ipv6Addr::UNSPECIFIED)
+}
+
+pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {
+    listen(chosen_ip(address), address.port()).map_err(|error| StartError::Listen(address, error))
 }
 
 fn cors(args: &Args) -> CorsLayer {

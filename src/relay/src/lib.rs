@@ -1,9 +1,10 @@
 //! Carries connections to storage nodes that accept none.
 //!
-//! A node keeps [`Tunnels`] to a [`Relay`], which listens on a port for it. TLS stays between the client and the node.
+//! A node keeps [`Tunnels`] to a [`Relay`], which passes its clients on. TLS stays between the client and the node.
 //!
 //! Internal: any release may change this crate. Its protocol must keep working.
 
+mod client_hello;
 mod limits;
 mod metrics;
 mod port;

@@ -12,6 +12,7 @@ pub(crate) struct Metrics {
     pub(crate) not_admitted: IntCounter,
     pub(crate) no_port: IntCounter,
     pub(crate) over_limit: IntCounter,
+    pub(crate) unknown_name: IntCounter,
 }
 
 impl Metrics {
@@ -38,6 +39,7 @@ impl Metrics {
             not_admitted: refusals.with_label_values(&["not_admitted"]),
             no_port: refusals.with_label_values(&["no_port"]),
             over_limit: refusals.with_label_values(&["over_limit"]),
+            unknown_name: refusals.with_label_values(&["unknown_name"]),
         })
     }
 }

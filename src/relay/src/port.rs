@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prometheus::IntCounter;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::tcp::WriteHalf;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
@@ -18,6 +18,7 @@ use zephyrfs_runtime::panics::isolate;
 use zephyrfs_tls::Failures;
 use zephyrfs_tls::joined::RelayCredentials;
 
+use crate::client_hello::TLS_HANDSHAKE;
 use crate::limits::{Rate, Slots};
 use crate::protocol::{CallKey, Message, PING_INTERVAL, TIMEOUT, in_time, receive, send};
 use crate::server::{Refusal, Relay, Settings};
@@ -30,8 +31,6 @@ const MAX_NEW_CONNECTIONS: u32 = 1_000;
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 const QUEUED_CALLS: usize = 64;
 const BUFFER_BYTES: usize = 16 << 10;
-/// First byte of every TLS connection. Port scans should cost the node nothing.
-const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The newest tunnel of a node.
 pub(crate) struct Tunnel {
@@ -50,7 +49,8 @@ impl Tunnel {
 
 /// It outlasts a tunnel, so transfers continue while the node renews its certificate or changes to a direct address.
 pub(crate) struct NodePort {
-    pub(crate) number: u16,
+    /// `None` if clients reach the node only by its name, at the shared port.
+    pub(crate) number: Option<u16>,
     tunnel: Mutex<Tunnel>,
     /// Ends the port with all that uses it.
     closed: CancellationToken,
@@ -63,7 +63,7 @@ pub(crate) struct NodePort {
 }
 
 impl NodePort {
-    pub(crate) fn new(number: u16, tunnel: Tunnel, settings: &Settings) -> Self {
+    pub(crate) fn new(number: Option<u16>, tunnel: Tunnel, settings: &Settings) -> Self {
         let closed = CancellationToken::new();
         Self {
             number,
@@ -129,12 +129,15 @@ impl NodePort {
         reason
     }
 
-    /// Accepts clients until the node has left, or is no longer admitted.
-    pub(crate) async fn serve(self: Arc<Self>, relay: Arc<Relay>, listener: TcpListener) {
+    /// Serves the node until it has left, or is no longer admitted. `listener` is its own port.
+    pub(crate) async fn serve(self: Arc<Self>, relay: Arc<Relay>, listener: Option<TcpListener>) {
         let accepting = async {
+            let Some(listener) = listener else {
+                return std::future::pending::<()>().await;
+            };
             loop {
                 let (stream, client) = relay.accept(&listener).await;
-                self.start_client(&relay, stream, client);
+                self.start_client(&relay, stream, client, Vec::new());
             }
         };
         tokio::select! {
@@ -159,7 +162,14 @@ impl NodePort {
         }
     }
 
-    fn start_client(self: &Arc<Self>, relay: &Arc<Relay>, stream: TcpStream, client: SocketAddr) {
+    /// Passes a client on to the node, if the limits allow it. `received` was already read from the client.
+    pub(crate) fn start_client(
+        self: &Arc<Self>,
+        relay: &Arc<Relay>,
+        stream: TcpStream,
+        client: SocketAddr,
+        received: Vec<u8>,
+    ) {
         let ip = client.ip();
         let slots = self.slots.take(ip).zip(relay.clients.take(ip));
         if slots.is_none() || self.new_connections.are_too_many(ip) {
@@ -173,7 +183,8 @@ impl NodePort {
         tokio::spawn(async move {
             let key = rand::random();
             relay.metrics.connections.inc();
-            let carried = isolate(end.run_until_cancelled(port.carry(&relay, stream, client, key))).await;
+            let carrying = port.carry(&relay, stream, client, received, key);
+            let carried = isolate(end.run_until_cancelled(carrying)).await;
             if let Ok(Some(Err(error))) = carried {
                 tracing::debug!(%error, %client, port = port.number, "A relayed connection has failed");
             }
@@ -189,12 +200,16 @@ impl NodePort {
         relay: &Relay,
         mut stream: TcpStream,
         client: SocketAddr,
+        received: Vec<u8>,
         key: CallKey,
     ) -> io::Result<()> {
-        let mut first = [0];
-        in_time(stream.peek(&mut first)).await?;
-        if first != [TLS_HANDSHAKE] {
-            return Err(io::Error::other("the client does not use TLS"));
+        // Port scans should cost the node nothing.
+        if received.is_empty() {
+            let mut first = [0];
+            in_time(stream.peek(&mut first)).await?;
+            if first != [TLS_HANDSHAKE] {
+                return Err(io::Error::other("the client does not use TLS"));
+            }
         }
         let (sender, callback) = oneshot::channel();
         relay.waiting.lock().insert(key, sender);
@@ -210,6 +225,7 @@ impl NodePort {
         let (from_client, to_client) = stream.split();
         let (from_node, to_node) = node.split();
         let requests = async {
+            let from_client = received.as_slice().chain(from_client);
             let ended = pass_on(from_client, to_node, &self.to_node, &relay.metrics.to_node).await;
             // The response may still be on its way, such as the refusal of an upload.
             sleep(TIMEOUT).await;
@@ -224,7 +240,7 @@ impl NodePort {
 
 /// Copies one direction, and then tells the receiver that it has ended.
 async fn pass_on(
-    mut from: ReadHalf<'_>,
+    mut from: impl AsyncRead + Unpin,
     mut to: WriteHalf<'_>,
     rate: &Rate,
     counter: &IntCounter,

@@ -41,6 +41,9 @@ pub(crate) struct Hello {
     pub(crate) pass: String,
     /// The port that it had before.
     pub(crate) port: Option<u16>,
+    /// It can do without a port of its own.
+    #[serde(default)]
+    pub(crate) can_share_port: bool,
 }
 
 /// All further messages.
@@ -48,7 +51,8 @@ pub(crate) struct Hello {
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(crate) enum Message {
     Welcome {
-        port: u16,
+        /// `None` if the node shares the port of the tunnels.
+        port: Option<u16>,
     },
     Refusal {
         reason: String,

@@ -1,4 +1,4 @@
-//! The port of a relay at which nodes open their tunnels and call back.
+//! The shared port of a relay. There, nodes open their tunnels and call back, and clients ask for a node by its name.
 
 use std::collections::HashMap;
 use std::io;
@@ -21,9 +21,10 @@ use tokio_rustls::client::TlsStream;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::panics::isolate;
 use zephyrfs_server::listen;
-use zephyrfs_tls::joined::RelayCredentials;
+use zephyrfs_tls::joined::{RelayCredentials, server_name};
 use zephyrfs_tls::{Failures, KEEPALIVE_INTERVAL, to_pem, unverified};
 
+use crate::client_hello::{ClientHello, TLS_HANDSHAKE};
 use crate::limits::{Slot, Slots};
 use crate::metrics::Metrics;
 use crate::port::{NodePort, Tunnel};
@@ -33,6 +34,8 @@ use crate::protocol::{ALPN, CALLBACK, CallKey, Greeting, Hello, Message, TUNNEL,
 const MAX_CLIENTS: usize = 4_096;
 /// Connections that have not shown yet what they are.
 const MAX_NEWCOMERS: usize = 1_024;
+/// Nodes without a port of their own. Each costs a descriptor, and a request to a coordinator every five seconds.
+const MAX_SHARING_NODES: usize = 1_024;
 /// Tunnels that one address may begin within ten seconds. Each costs a handshake, and a request to a coordinator.
 const MAX_TUNNEL_ATTEMPTS: u32 = 50;
 const MAX_CERTIFICATES: usize = 3;
@@ -50,8 +53,8 @@ pub trait Admission: Send + Sync {
 pub struct Settings {
     /// IP address of the ports for clients; `None` for all addresses.
     pub ip: Option<IpAddr>,
-    /// Ports for clients. Each node gets one.
-    pub ports: RangeInclusive<u16>,
+    /// Ports for clients that do not name their node in the TLS handshake. Each node gets one, while any is free.
+    pub ports: Option<RangeInclusive<u16>>,
     /// Maximum number of connections to one node.
     pub connections: usize,
     /// Maximum rate of one node in each direction, in bytes per second.
@@ -66,7 +69,9 @@ pub struct Relay {
     /// Clients that wait for their node to call back.
     pub(crate) waiting: Mutex<HashMap<CallKey, oneshot::Sender<TcpStream>>>,
     admission: Box<dyn Admission>,
+    /// By the server name of the node.
     ports: Mutex<HashMap<String, Arc<NodePort>>>,
+    max_sharing_nodes: usize,
     instance: u64,
     newcomers: Slots,
     /// Further slots for the addresses of admitted nodes, so that strangers cannot keep them from calling back.
@@ -85,8 +90,10 @@ pub(crate) enum Refusal {
     NotAdmitted,
     #[error("the relay cannot reach a coordinator")]
     NoCoordinator,
-    #[error("the relay has no free port; its operator must widen --relay-ports")]
+    #[error("the relay has no free port; upgrade this node, or ask the operator to widen --relay-ports")]
     NoPort,
+    #[error("the relay has too many nodes; ask the operator for another relay")]
+    Full,
 }
 
 impl Relay {
@@ -103,7 +110,8 @@ impl Relay {
         let mut tls = unverified().map_err(io::Error::other)?;
         tls.alpn_protocols = vec![ALPN.to_vec()];
         let metrics = Metrics::new(registry).map_err(io::Error::other)?;
-        metrics.free_ports.set(settings.ports.len() as i64);
+        let own_ports = settings.ports.as_ref().map_or(0, ExactSizeIterator::len);
+        metrics.free_ports.set(own_ports as i64);
         // A client takes two descriptors, and a gateway in this process needs some too.
         let descriptors = zephyrfs_runtime::files::descriptor_limit();
         Ok(Arc::new(Self {
@@ -113,6 +121,7 @@ impl Relay {
             waiting: Mutex::default(),
             admission,
             ports: Mutex::default(),
+            max_sharing_nodes: MAX_SHARING_NODES.min(descriptors / 8),
             instance: rand::random(),
             newcomers: Slots::new(MAX_NEWCOMERS.min(descriptors / 8)),
             reserved: Slots::new(MAX_NEWCOMERS.min(descriptors / 8)),
@@ -122,7 +131,7 @@ impl Relay {
         }))
     }
 
-    /// Accepts the connections of nodes for ever.
+    /// Accepts the connections of nodes and clients for ever.
     pub async fn serve(self: Arc<Self>, listener: TcpListener) {
         loop {
             let (stream, address) = self.accept(&listener).await;
@@ -138,7 +147,7 @@ impl Relay {
             };
             let relay = Arc::clone(&self);
             tokio::spawn(isolate(async move {
-                if let Err(error) = Box::pin(relay.greet(stream, address.ip(), slot)).await {
+                if let Err(error) = Box::pin(relay.greet(stream, address, slot)).await {
                     tracing::debug!(%error, %address, "A connection to the relay has failed");
                 }
             }));
@@ -170,7 +179,13 @@ impl Relay {
         }
     }
 
-    async fn greet(self: Arc<Self>, mut stream: TcpStream, from: IpAddr, slot: Slot) -> io::Result<()> {
+    async fn greet(
+        self: Arc<Self>,
+        mut stream: TcpStream,
+        address: SocketAddr,
+        slot: Slot,
+    ) -> io::Result<()> {
+        let from = address.ip();
         let mut start = [0; TUNNEL.len()];
         in_time(stream.read_exact(&mut start)).await?;
         match start {
@@ -190,7 +205,19 @@ impl Relay {
                 let stream = in_time(self.tls.connect(from.into(), stream)).await?;
                 self.run_tunnel(stream, from, slot).await
             }
-            _ => Err(io::Error::other("it does not come from a node")),
+            [TLS_HANDSHAKE, ..] => {
+                let hello = in_time(ClientHello::read(&start, &mut stream)).await?;
+                let port = hello
+                    .server_name
+                    .and_then(|name| self.ports.lock().get(&name).cloned());
+                let Some(port) = port else {
+                    self.metrics.unknown_name.inc();
+                    return Err(io::Error::other("the client names no node that uses this relay"));
+                };
+                port.start_client(&self, stream, address, hello.received);
+                Ok(())
+            }
+            _ => Err(io::Error::other("it comes from neither a node nor a TLS client")),
         }
     }
 
@@ -217,7 +244,12 @@ impl Relay {
             },
         )
         .await?;
-        let Hello { node_id, pass, port } = receive(&mut stream).await?;
+        let Hello {
+            node_id,
+            pass,
+            port,
+            can_share_port,
+        } = receive(&mut stream).await?;
         let shown = RelayCredentials {
             node_id: node_id.clone(),
             certificates,
@@ -226,7 +258,7 @@ impl Relay {
 
         let admitted = self.admit(&shown).await;
         let (tunnel, calls) = Tunnel::new(shown, from);
-        let port = match admitted.and_then(|()| self.attach(tunnel, port)) {
+        let port = match admitted.and_then(|()| self.attach(tunnel, port, can_share_port)) {
             Ok(port) => port,
             Err(refusal) => {
                 let reason = refusal.to_string();
@@ -261,34 +293,58 @@ impl Relay {
         }
     }
 
-    /// Gives a tunnel the port of its node, which is opened if necessary.
-    fn attach(self: &Arc<Self>, tunnel: Tunnel, previous: Option<u16>) -> Result<Arc<NodePort>, Refusal> {
+    /// Gives a tunnel the port of its node. A new node gets its own if one is free, and otherwise the shared one.
+    fn attach(
+        self: &Arc<Self>,
+        tunnel: Tunnel,
+        previous: Option<u16>,
+        can_share_port: bool,
+    ) -> Result<Arc<NodePort>, Refusal> {
         let node_id = tunnel.shown.node_id.clone();
+        let name = server_name(&node_id);
         let mut ports = self.ports.lock();
-        if let Some(port) = ports.get(&node_id) {
+        if let Some(port) = ports.get(&name) {
+            if port.number.is_none() && !can_share_port {
+                // The node was rolled back. It can get its own port once this entry is released.
+                return Err(self.refuse(&node_id, Refusal::NoPort));
+            }
             port.replace_tunnel(tunnel);
             return Ok(Arc::clone(port));
         }
-        let Some((number, listener)) = self.bind_port(&node_id, previous) else {
-            self.metrics.no_port.inc();
-            if self.log_throttle.allows(Instant::now()) {
-                tracing::warn!(
-                    node_id,
-                    "The relay has no free port for a node; widen --relay-ports"
-                );
-            }
-            return Err(Refusal::NoPort);
-        };
+
+        let (number, listener) = self.bind_port(&node_id, previous).unzip();
+        if number.is_some() {
+            self.metrics.free_ports.dec();
+        } else if !can_share_port {
+            return Err(self.refuse(&node_id, Refusal::NoPort));
+        } else if ports.values().filter(|port| port.number.is_none()).count() >= self.max_sharing_nodes {
+            return Err(self.refuse(&node_id, Refusal::Full));
+        } else if self.settings.ports.is_some() && self.log_throttle.allows(Instant::now()) {
+            tracing::warn!(
+                node_id,
+                "The relay has no free port for a node, so programs before 0.20 cannot reach it; upgrade them, or widen --relay-ports"
+            );
+        }
         let port = Arc::new(NodePort::new(number, tunnel, &self.settings));
-        ports.insert(node_id, Arc::clone(&port));
-        self.metrics.free_ports.dec();
+        ports.insert(name, Arc::clone(&port));
         tokio::spawn(Arc::clone(&port).serve(Arc::clone(self), listener));
         Ok(port)
     }
 
+    fn refuse(&self, node_id: &str, refusal: Refusal) -> Refusal {
+        self.metrics.no_port.inc();
+        if self.log_throttle.allows(Instant::now()) {
+            tracing::warn!(
+                node_id,
+                "The relay has no free port for a node; widen --relay-ports"
+            );
+        }
+        refusal
+    }
+
     /// The search begins at a hash of the id, so a node usually keeps its port when both sides restart.
     fn bind_port(&self, node_id: &str, previous: Option<u16>) -> Option<(u16, TcpListener)> {
-        let range = &self.settings.ports;
+        let range = self.settings.ports.as_ref()?;
         let [high, low, ..] = *blake3::hash(node_id.as_bytes()).as_bytes();
         let start = usize::from(u16::from_be_bytes([high, low])).checked_rem(range.len())?;
         let all = range.clone().cycle().skip(start).take(range.len());
@@ -302,10 +358,13 @@ impl Relay {
     /// Forgets the port of a node if it meets a condition, which no new tunnel can change meanwhile.
     pub(crate) fn release_port_if(&self, node_id: &str, condition: impl FnOnce() -> bool) -> bool {
         let mut ports = self.ports.lock();
-        let is_released = condition() && ports.remove(node_id).is_some();
-        if is_released {
+        if !condition() {
+            return false;
+        }
+        let released = ports.remove(&server_name(node_id));
+        if released.is_some_and(|port| port.number.is_some()) {
             self.metrics.free_ports.inc();
         }
-        is_released
+        true
     }
 }

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +12,13 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
+use tokio_rustls::rustls::ClientConnection;
 use zephyrfs_tls::joined::{NodeAuthority, RelayCredentials, create_key, is_relay_pass, public_key};
-use zephyrfs_tls::{Acceptor, Authority, Certificates, Port, TlsFiles, Usage, from_pem, secret_digest};
+use zephyrfs_tls::{
+    Acceptor, Authority, Certificates, Port, TlsFiles, Usage, from_pem, secret_digest, unverified,
+};
 
+use crate::client_hello::ClientHello;
 use crate::protocol::{CALLBACK, TUNNEL};
 use crate::{Admission, NodeIdentity, Relay, Settings, Tunnels};
 
@@ -66,12 +71,16 @@ struct Scene {
 
 impl Scene {
     async fn start(secret: &'static str) -> Self {
+        // The relay takes any free port of these.
+        Self::with_ports(secret, Some(61_000..=65_000)).await
+    }
+
+    async fn with_ports(secret: &'static str, ports: Option<RangeInclusive<u16>>) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let relay = listener.local_addr().unwrap();
-        // The relay takes any free port of these.
         let settings = Settings {
             ip: Some(relay.ip()),
-            ports: 61_000..=65_000,
+            ports,
             connections: 4,
             rate: NonZeroU64::MAX,
         };
@@ -83,7 +92,11 @@ impl Scene {
                 .serve(listener),
         );
 
-        let id = format!("node-{}", relay.port());
+        Self::join(relay, secret, format!("node-{}", relay.port())).await
+    }
+
+    /// Connects a node to a running relay.
+    async fn join(relay: SocketAddr, secret: Arc<Mutex<&'static str>>, id: String) -> Self {
         let (sender, clients) = mpsc::channel(1);
         let identity = NodeIdentity {
             id,
@@ -113,14 +126,33 @@ impl Scene {
 
     /// Returns the ends of the client and of the node.
     async fn connect(&mut self) -> (TcpStream, TcpStream) {
-        let client = self.send(self.port().unwrap(), HELLO).await;
+        self.connect_at(self.port().unwrap(), HELLO).await
+    }
+
+    /// Like [`Self::connect`], at the shared port.
+    async fn connect_by_name(&mut self) -> (TcpStream, TcpStream) {
+        let hello = client_hello(&self.tunnels.server_name());
+        self.connect_at(self.relay.port(), &hello).await
+    }
+
+    async fn connect_at(&mut self, port: u16, hello: &[u8]) -> (TcpStream, TcpStream) {
+        let client = self.send(port, hello).await;
         let (mut node, address) = self.clients.recv().await.unwrap();
         assert_eq!(address, client.local_addr().unwrap());
-        let mut received = [0; HELLO.len()];
+        let mut received = vec![0; hello.len()];
         node.read_exact(&mut received).await.unwrap();
-        assert_eq!(&received, HELLO);
+        assert_eq!(received, hello);
         (client, node)
     }
+}
+
+/// Returns the first bytes of a real TLS client.
+fn client_hello(host: &str) -> Vec<u8> {
+    let name = host.to_owned().try_into().unwrap();
+    let mut client = ClientConnection::new(Arc::new(unverified().unwrap()), name).unwrap();
+    let mut bytes = Vec::new();
+    client.write_tls(&mut bytes).unwrap();
+    bytes
 }
 
 async fn assert_closed(mut stream: TcpStream) {
@@ -173,6 +205,80 @@ async fn public_port_of_a_node_refuses_the_handshake_of_a_relay() {
     let mut public = Acceptor::encrypted(Port::Http, certificates(), false).accept(forwarded);
     let error = public.read_u8().await.unwrap_err();
     assert!(error.to_string().contains("protocol"), "{error}");
+}
+
+#[tokio::test]
+async fn nodes_on_the_shared_port_get_their_own_clients_until_they_are_revoked() {
+    let mut ben = Scene::with_ports("right", None).await;
+    let mut cat = Scene::join(ben.relay, Arc::clone(&ben.secret), "cat".to_owned()).await;
+    let mut clients = Vec::new();
+    for scene in [&mut ben, &mut cat] {
+        assert_eq!(scene.port(), Ok(scene.relay.port()));
+        let (mut client, mut node) = scene.connect_by_name().await;
+        client.write_u8(1).await.unwrap();
+        assert_eq!(node.read_u8().await.unwrap(), 1);
+        node.write_u8(2).await.unwrap();
+        assert_eq!(client.read_u8().await.unwrap(), 2);
+        clients.push((client, node));
+    }
+
+    *ben.secret.lock() = "replaced";
+    for (client, _node) in clients {
+        assert_closed(client).await;
+    }
+}
+
+#[tokio::test]
+async fn node_gets_the_shared_port_when_no_other_is_free() {
+    let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let port = taken.local_addr().unwrap().port();
+    let mut scene = Scene::with_ports("right", Some(port..=port)).await;
+    assert_eq!(scene.port(), Ok(scene.relay.port()));
+    scene.connect_by_name().await;
+}
+
+#[tokio::test]
+async fn own_and_shared_port_have_one_limit() {
+    let mut scene = Scene::start("right").await;
+    let _open = [scene.connect().await, scene.connect_by_name().await];
+    let hello = client_hello(&scene.tunnels.server_name());
+    assert_closed(scene.send(scene.relay.port(), &hello).await).await;
+}
+
+#[tokio::test]
+async fn client_that_names_no_known_node_is_closed() {
+    let mut scene = Scene::with_ports("right", None).await;
+    for hello in [
+        client_hello("relay.example"),
+        client_hello("127.0.0.1"),
+        vec![0x16; 100],
+    ] {
+        assert_closed(scene.send(scene.relay.port(), &hello).await).await;
+    }
+    scene.connect_by_name().await;
+}
+
+#[tokio::test]
+async fn hello_is_read_byte_by_byte_but_not_without_end() {
+    let read = async |bytes: Vec<u8>| {
+        let (mut writer, mut reader) = tokio::io::duplex(1);
+        let start = bytes[..1].to_vec();
+        tokio::spawn(async move { writer.write_all(&bytes[1..]).await });
+        ClientHello::read(&start, &mut reader).await
+    };
+    let whole = client_hello("ben.example");
+    let hello = read(whole.clone()).await.unwrap();
+    assert_eq!(hello.server_name.as_deref(), Some("ben.example"));
+    assert_eq!(hello.received, whole);
+
+    // The message claims 60,000 bytes, and comes in records of four.
+    let header = [0x16, 3, 1, 0, 4];
+    let mut long = [&header[..], &[1, 0, 0xea, 0x60]].concat();
+    long.extend([&header[..], &[0; 4]].concat().repeat(15_000));
+    for bytes in [whole[..whole.len() - 1].to_vec(), long] {
+        let error = read(bytes).await.unwrap_err();
+        assert!(error.to_string().contains("incomplete or too long"), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::task::AbortOnDropHandle;
 use zephyrfs_runtime::Throttle;
+use zephyrfs_tls::joined::server_name;
 use zephyrfs_tls::{Certificates, Connector, Port, Token};
 
 use crate::protocol::{
@@ -98,6 +99,11 @@ impl Tunnels {
             let keeper = tokio::spawn(Box::pin(Arc::clone(&self.shared).keep(relay.clone())));
             self.keepers.insert(relay, AbortOnDropHandle::new(keeper));
         }
+    }
+
+    /// Returns the TLS server name by which relays find the node.
+    pub fn server_name(&self) -> String {
+        server_name(&self.shared.identity.id)
     }
 
     /// Replaces the open tunnels, because the node has another address.
@@ -209,11 +215,16 @@ impl Shared {
                 node_id: id.clone(),
                 pass,
                 port,
+                can_share_port: true,
             },
         )
         .await?;
         match receive(&mut stream).await? {
-            Message::Welcome { port } => Ok((stream, port)),
+            Message::Welcome { port } => {
+                // A load balancer may publish the shared port under another number than the relay knows.
+                let shared = stream.get_ref().0.peer_addr()?.port();
+                Ok((stream, port.unwrap_or(shared)))
+            }
             Message::Refusal { reason } => Err(io::Error::other(reason)),
             Message::Call { .. } | Message::Ping => Err(io::Error::other("the relay has named no port")),
         }

@@ -67,11 +67,13 @@ impl Dialer {
         let connector = &connector
             .with_timeout(CONNECT_TIMEOUT + delay.min(MAX_DELAY))
             .with_handshake_timeout(HANDSHAKE_TIMEOUT);
+        // A relay finds the node by this name.
+        let name = &self.0.lock().listed.server_name.clone();
         let open = move |url: String| async move {
             let uri: Uri = url.parse().map_err(io::Error::other)?;
             let host = uri.host().unwrap_or_default();
             connector
-                .open(host, &format!("{host}:{}", uri.port_u16().unwrap_or(443)))
+                .open(name, &format!("{host}:{}", uri.port_u16().unwrap_or(443)))
                 .await
         };
         let entrants = self.0.lock().entrants(Interfaces::current);

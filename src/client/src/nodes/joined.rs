@@ -46,7 +46,8 @@ impl JoinedNodes {
             self.by_name.clear();
         }
         let listed = issued.joined_nodes.iter().find(|node| node.server_name == name);
-        let listed = listed.cloned().unwrap_or_default();
+        let mut listed = listed.cloned().unwrap_or_default();
+        name.clone_into(&mut listed.server_name);
         if let Some((dialer, pools)) = self.by_name.get(name)
             && dialer.follow(&listed)
         {

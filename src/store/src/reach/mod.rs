@@ -62,7 +62,7 @@ impl Reacher {
             node,
             own,
             profile,
-            observer: Observer::new(links, credentials),
+            observer: Observer::new(links, credentials, tunnels.server_name()),
             tunnels,
             place: Place::default(),
             relays: Vec::new(),

@@ -30,16 +30,19 @@ pub(super) struct Observation {
 pub(super) struct Observer {
     links: SharedLinks,
     credentials: Credentials,
+    /// The name by which relays find the node.
+    server_name: String,
     /// A replica that sees the node's public IPv4 address, if the usual one does not.
     outsider: Option<Arc<Links>>,
     round_trip: Duration,
 }
 
 impl Observer {
-    pub(super) const fn new(links: SharedLinks, credentials: Credentials) -> Self {
+    pub(super) const fn new(links: SharedLinks, credentials: Credentials, server_name: String) -> Self {
         Self {
             links,
             credentials,
+            server_name,
             outsider: None,
             round_trip: Duration::ZERO,
         }
@@ -129,7 +132,7 @@ impl Observer {
         let time = (self.round_trip * CHECK_ROUND_TRIPS).clamp(MIN_CHECK_TIME, MAX_CHECK_TIME);
         if let Origin::Relay(_) = candidate.origin {
             // The handshake crosses the node's line twice.
-            return check_own_port(host, &address, time * 2).await;
+            return check_own_port(&self.server_name, &address, time * 2).await;
         }
         let request = wire::CheckAddressRequest {
             address,
@@ -154,13 +157,13 @@ impl Observer {
 ///
 /// A replica is a poor witness for that. It often shares the relay's machine, where no firewall is in its way, or a home whose
 /// router has no hairpin NAT.
-async fn check_own_port(host: &str, address: &str, time: Duration) -> Result<Check, Status> {
+async fn check_own_port(server_name: &str, address: &str, time: Duration) -> Result<Check, Status> {
     // The relay has just given the port to this node, and nothing is sent.
     let tls = unverified().map_err(|error| Status::internal(error.to_string()))?;
     let connector = Connector::for_client(tls)
         .with_timeout(time / 2)
         .preferring_ipv4();
-    let opened = timeout(time, connector.open(host, address)).await;
+    let opened = timeout(time, connector.open(server_name, address)).await;
     Ok(
         match opened.ok().and_then(Result::ok).map(|stream| stream.peer_ip()) {
             Some(Some(ip)) if is_public_ipv4(ip) => Check::Public,

@@ -1,0 +1,69 @@
+"""Relays that choose a node by the TLS server name, and the programs of 0.19, which send none."""
+
+from network import Server, at_home
+from programs import (
+    REACHED_BY_RELAY,
+    RELAY_PORT,
+    Gateway,
+    Node,
+    User,
+    relayed_volunteers,
+    wait_for_relays,
+    wait_for_three_copies,
+)
+from support import RELEASE_0_19, random_files, wait_for
+
+
+def test_nodes_behind_one_port_are_separate_machines_that_store_repair_and_drain(internet, cluster):
+    cluster.host.close_ports(RELAY_PORT + 1, RELAY_PORT + 50)
+    gateway = Gateway(cluster, cluster.host, "--relay", "--relay-ports=none")
+    nodes = relayed_volunteers(cluster, "ben", "cat", "dan", "eve", "fay")
+    assert {node.record()["addresses"][0] for node in nodes} == {f"https://{cluster.names[0]}:{RELAY_PORT}"}
+    ana = User(cluster, at_home(internet, "ana"))
+    photos = random_files()
+    ana.put("photos", photos, "--durability=3")
+    cluster.wait_until_two_nodes_may_fail()
+    assert "shared_address" not in cluster.problems()
+    assert gateway.request("GET", "photos/file-0") == photos["file-0"]
+
+    chunks = {chunk for node in nodes for chunk in node.chunks()}
+    *others, drained, lost = sorted(nodes, key=lambda node: len(node.chunks()))
+    lost.process.kill()
+    wait_for_three_copies([*others, drained], chunks)
+    cluster.run("node", "drain", drained.id, "--wait")
+    drained.process.kill()
+    wait_for_three_copies(others, chunks)
+    ana.assert_reads("photos", photos)
+
+
+def test_programs_of_0_19_keep_working_when_their_relay_is_upgraded(internet, cluster):
+    relay = Gateway(cluster, cluster.host, "relay", binaries=RELEASE_0_19)
+    old = [Node(cluster, at_home(internet, name), binaries=RELEASE_0_19) for name in ("ben", "cat")]
+    nodes = [*old, *relayed_volunteers(cluster, "dan")]
+    for node in old:
+        node.process.wait_for_log(REACHED_BY_RELAY)
+    wait_for_relays(nodes, 1)
+    addresses = [node.addresses("relay") for node in nodes]
+    users = [User(cluster, at_home(internet, "old"), RELEASE_0_19), User(cluster, at_home(internet, "new"))]
+    gateway = Gateway(cluster, Server(internet, "gateway"), binaries=RELEASE_0_19)
+    photos = random_files()
+    users[1].put("before", photos, "--durability=3")
+
+    relay.process.kill()
+    wait_for_relays(nodes, 0)
+    Gateway(cluster, cluster.host, "relay")
+    wait_for(lambda: [node.addresses("relay") for node in nodes], lambda current: current == addresses, pause=1)
+    cluster.wait_until_two_nodes_may_fail()
+    for user in users:
+        user.assert_reads("before", photos)
+        user.put(user.host.name, random_files(), "--durability=3")
+    gateway.request("PUT", "note", b"hello")
+    assert gateway.request("GET", "note") == b"hello"
+    assert gateway.request("GET", "before/file-0") == photos["file-0"]
+
+
+def test_node_of_0_19_is_told_to_upgrade_if_the_relay_has_only_the_shared_port(internet, cluster):
+    Gateway(cluster, cluster.host, "relay", "--relay-ports=none")
+    ben = Node(cluster, at_home(internet, "ben"), binaries=RELEASE_0_19)
+    ben.process.wait_for_log("upgrade this node")
+    assert ben.addresses("relay") == []
