@@ -63,6 +63,10 @@ spec:
                   fieldPath: spec.nodeName
             - name: STORE_ADVERTISE
               value: $(STORE_ID).store.$(POD_NAMESPACE).svc:9000
+            # A new pod has a new address, and CoreDNS caches the old one for 30 s. The pod is ready only after that, so
+            # that an update or a drain does not stop the next node while clients cannot reach this one.
+            - name: STORE_DNS_TTL
+              value: 30s
             - name: STORE_COORDINATOR
               value: http://coordinator:8080
             - name: STORE_DATA

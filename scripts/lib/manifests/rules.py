@@ -121,6 +121,11 @@ def probes_use_their_paths(objects: Objects, _facts: Facts) -> Iterator[str]:
         yield "the container has a lifecycle hook, but SIGTERM is enough"
 
 
+def storage_nodes_wait_for_dns(objects: Objects, _facts: Facts) -> Iterator[str]:
+    if objects.are_storage_nodes() and objects.environment().get("STORE_DNS_TTL") != "30s":
+        yield "a storage node is ready while CoreDNS may still answer with its old address"
+
+
 def image_has_this_version(objects: Objects, facts: Facts) -> Iterator[str]:
     if objects.container["image"] != facts.image:
         yield f"the image is {objects.container['image']}, but the version in Cargo.toml requires {facts.image}"
@@ -150,6 +155,7 @@ RULES: list[Rule] = [
     containers_are_restricted,
     resources_are_set,
     probes_use_their_paths,
+    storage_nodes_wait_for_dns,
     image_has_this_version,
     monitors_select_one_service,
 ]

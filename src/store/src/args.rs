@@ -44,6 +44,9 @@ pub(crate) struct Args {
     /// Host and port at which clients and other nodes reach this one [default: the host name, or the --listen address; with --join, the node finds its addresses itself]
     #[arg(long, env = "STORE_ADVERTISE", value_name = "HOST:PORT", value_parser = address)]
     pub(crate) advertise: Option<String>,
+    /// Time for which DNS answers are cached. /ready fails until the name in --advertise has led to this node for this long [default: the name is not tested]
+    #[arg(long, env = "STORE_DNS_TTL", value_name = "TIME", value_parser = duration)]
+    pub(crate) dns_ttl: Option<Duration>,
     /// Id of the node [default: that on its disks, or in its certificate, or else a random one]
     #[arg(long, env = "STORE_ID", value_name = "ID")]
     pub(crate) id: Option<String>,

@@ -21,6 +21,7 @@ mod metrics;
 mod node;
 mod program;
 mod reach;
+mod readiness;
 #[cfg(test)]
 mod tests;
 mod traffic;
@@ -48,6 +49,7 @@ pub use limits::Limits;
 use metrics::Metrics;
 use node::{Node, Profile, Registration, account, keep_up, take_part};
 pub use program::main;
+use readiness::Readiness;
 
 const USER_AGENT: &str = concat!("store/", env!("CARGO_PKG_VERSION"));
 
@@ -136,6 +138,7 @@ struct NodeParts {
     node: Arc<Node>,
     /// Changes the address and the capabilities that the node registers.
     profile: watch::Sender<Profile>,
+    readiness: Arc<Readiness>,
     /// The HTTP API.
     app: Router,
     /// The background work. It ends only if the node cannot continue.
@@ -172,7 +175,12 @@ fn assemble(
         heartbeat: settings.heartbeat,
         reports_load: is_real_machine,
     };
-    let app = api::router(Arc::clone(&node), Gate::new(access, Arc::clone(&node)));
+    let readiness = Arc::new(Readiness::new(Arc::clone(&node), rand::random()));
+    let app = api::router(
+        Arc::clone(&node),
+        Gate::new(access, Arc::clone(&node)),
+        Arc::clone(&readiness),
+    );
     let app = traffic::limit_requests(app, Arc::clone(&node));
     let assembled = Arc::clone(&node);
     let working = async move {
@@ -186,6 +194,7 @@ fn assemble(
     Ok(NodeParts {
         node: assembled,
         profile: changes,
+        readiness,
         app,
         working: Box::pin(working),
         confirming: Box::pin(confirming),

@@ -23,6 +23,7 @@ use zephyrfs_tls::{ChunkOperation, ClientInfo};
 
 use crate::chunk_id::ChunkId;
 use crate::node::Node;
+use crate::readiness::{INSTANCE_HEADER, Readiness};
 use error::ApiError;
 use state::ApiState;
 
@@ -30,7 +31,7 @@ pub(crate) use access::Gate;
 pub(crate) use completion::complete_changes;
 
 /// Returns all routes.
-pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
+pub(crate) fn router(node: Arc<Node>, gate: Gate, readiness: Arc<Readiness>) -> Router {
     let chunk = get(chunks::get)
         .head(chunks::head)
         .put(chunks::put)
@@ -38,6 +39,7 @@ pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
         .options(forwarding::probe)
         .delete(chunks::delete);
     let state = ApiState::new(node, gate);
+    let alive = ([(INSTANCE_HEADER, readiness.instance())], "ok\n");
     Router::new()
         .route("/chunks/{id}", chunk)
         .route_layer(from_fn_with_state(state.clone(), authorize))
@@ -45,8 +47,8 @@ pub(crate) fn router(node: Arc<Node>, gate: Gate) -> Router {
         .route("/chunks/batch", post(batch::post))
         .route("/metrics", get(metrics))
         .route("/health", get(health))
-        .route("/live", get(async || "ok\n"))
-        .route("/ready", get(health))
+        .route("/live", get(alive))
+        .route("/ready", get(move |state| ready(state, readiness)))
         .with_state(state)
 }
 
@@ -83,6 +85,17 @@ async fn health(State(state): State<ApiState>) -> Response {
     };
     let body = json!({"status": word, "disks": disks.len(), "usable_disks": usable});
     (status, Json(body)).into_response()
+}
+
+/// Like [`health`], once others can use the node.
+async fn ready(state: State<ApiState>, readiness: Arc<Readiness>) -> Response {
+    match readiness.problem() {
+        Some(reason) => {
+            let body = json!({"status": "starting", "reason": reason});
+            (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response()
+        }
+        None => health(state).await,
+    }
 }
 
 async fn metrics(State(state): State<ApiState>, extensions: Extensions) -> Result<Response, ApiError> {

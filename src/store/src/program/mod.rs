@@ -115,6 +115,9 @@ async fn run(mut args: Args) -> Result<(), StartError> {
         args.page_port,
         tasks.stop_token(),
     ));
+    if let Some(dns_ttl) = args.dns_ttl {
+        tasks.spawn(parts.readiness.require_address(address.url.clone(), dns_ttl));
+    }
     // Behind a proxy, all clients have its address.
     if !args
         .advertise
