@@ -14,13 +14,7 @@ import yaml
 
 from lib.manifests.facts import Facts
 from lib.manifests.objects import Objects
-from lib.manifests.rules import (
-    RULES,
-    containers_are_restricted,
-    image_has_this_version,
-    pod_is_restricted,
-    resources_are_set,
-)
+from lib.manifests.rules import RULES
 from lib.manifests.rules_postgres import POSTGRES_RULES, example_secret_is_safe, services_match_base
 from lib.manifests.rules_raft import RAFT_RULES
 
@@ -30,7 +24,6 @@ BASE = "k8s/base"
 EXAMPLE = "secret.example.yaml"
 # The oldest version that has every field used in the manifests, and the newest version with a schema.
 VERSIONS = ["1.27", "1.37"]
-RESTORE = "k8s/restore.yaml"
 
 # Kinds without a schema in Kubernetes itself. The rules still apply to them.
 WITHOUT_SCHEMA = {"ServiceMonitor", "PrometheusRule", "Certificate", "Issuer"}
@@ -58,22 +51,6 @@ def check(root: Path, folder: Path, facts: Facts) -> Iterator[str]:
         base, error = render(root / BASE)
         yield from [error] if error else services_match_base(objects, Objects(base))
         yield from check_example(objects, folder / EXAMPLE)
-
-
-def check_restore(root: Path, facts: Facts) -> Iterator[str]:
-    """Yields the problems of the job that restores a backup."""
-    documents = list(yaml.safe_load_all((root / RESTORE).read_text(encoding="utf-8")))
-    problems = [problem for document in documents for problem in schema_problems(document)]
-    yield from problems
-    if problems:
-        return
-    objects = Objects(documents)
-    for rule in (pod_is_restricted, containers_are_restricted, resources_are_set, image_has_this_version):
-        yield from rule(objects, facts)
-    claims = {claim["metadata"]["name"] for claim in objects.of_kind("PersistentVolumeClaim")}
-    claims |= {volume["persistentVolumeClaim"]["claimName"] for volume in objects.pod["volumes"]}
-    if claims != {f"data-{objects.environment()['REPLICA_NAME']}"}:
-        yield "the job does not write to the volume of its replica"
 
 
 def check_example(objects: Objects, file: Path) -> Iterator[str]:

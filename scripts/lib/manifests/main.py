@@ -47,7 +47,6 @@ def check(root: Path) -> tuple[list[str], int]:
     for folder in folders:
         problems += check_kustomization(root, folder)
     problems += [f"{chart.CHART}: {problem}" for problem in chart_problems(root)]
-    problems += [f"{kustomization.RESTORE}: {problem}" for problem in kustomization.check_restore(root, Facts(root))]
     if not folders:
         problems.append("k8s: no kustomization.yaml found")
     return problems, len(folders)

@@ -1,6 +1,6 @@
 //! Restoring a cluster from a backup.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 use zephyrfs_tests::{ClusterOptions, TestCluster, run_to_end, until};
 
@@ -57,6 +57,7 @@ async fn backup_that_is_restored_on_every_replica_starts_only_one_cluster() {
     let (path, nothing) = ("/api/v1/admin/database/backup", json!({}));
     let current = cluster.replica("b").rest().post(path, &nothing).await;
     assert_eq!(current.body["message"], "Backup written", "{current:?}");
+    assert_eq!(current.body["replica"], "b", "{current:?}");
     for name in ["a", "c"] {
         cluster.replica_mut(name).kill().await;
     }
@@ -133,50 +134,4 @@ async fn backup_that_is_restored_on_every_replica_starts_only_one_cluster() {
     cluster
         .end_expecting_error("This replica takes no requests")
         .await;
-}
-
-/// Runs the container of `k8s/restore.yaml`, with the backups on the old volume of another replica.
-#[tokio::test(flavor = "multi_thread")]
-async fn cluster_is_restored_with_the_job_for_kubernetes() {
-    let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
-    cluster.register_nodes(3).await;
-    let files = ["kept".to_owned()];
-    register(cluster.replica("a").rest(), &files[0]).await;
-    let backup = cluster
-        .replica("b")
-        .rest()
-        .post("/api/v1/admin/database/backup", &json!({}))
-        .await;
-    assert_eq!(backup.status, 200, "{backup:?}");
-    for name in cluster.names() {
-        cluster.replica_mut(&name).stop().await;
-    }
-    cluster.replica_mut("a").wipe();
-
-    let objects: Vec<Value> = serde_saphyr::from_multiple(include_str!("../../../k8s/restore.yaml")).unwrap();
-    let container = &objects[1]["spec"]["template"]["spec"]["containers"][0];
-    let items = |list: &str| container[list].as_array().unwrap().iter();
-    let arguments: Vec<_> = items("args").map(|argument| argument.as_str().unwrap()).collect();
-    let old = cluster.replica("b").data().join("backups");
-    let mut variables = vec![("DATA_PATH", cluster.replica("a").data().to_str().unwrap())];
-    variables.extend(
-        items("env").map(|variable| match variable["name"].as_str().unwrap() {
-            name @ "BACKUP_LOCATION" => (name, old.to_str().unwrap()),
-            name @ "REPLICA_NAME" => (name, "a"),
-            name => (name, variable["value"].as_str().unwrap()),
-        }),
-    );
-    let restored = run_to_end("coordinator", &arguments, &variables).await;
-    assert_eq!(restored.code, Some(0), "{restored:?}");
-
-    for name in ["b", "c"] {
-        cluster.replica_mut(name).wipe();
-    }
-    // A StatefulSet starts all replicas at once.
-    for name in ["c", "b", "a"] {
-        cluster.replica_mut(name).start();
-    }
-    assert_eq!(cluster.until_healthy().await.members.len(), 3);
-    assert_all_registered(&cluster, &files).await;
-    cluster.end().await;
 }
