@@ -27,8 +27,6 @@ pub struct NodeMapInput {
     pub now: Timestamp,
     /// Conditions that stop repair.
     pub brake: BrakePolicy,
-    /// The data version allows nodes to verify copies.
-    pub can_verify: bool,
 }
 
 /// All nodes at one point in time.
@@ -44,7 +42,7 @@ pub struct NodeMap {
     pub brake: Option<Brake>,
     /// Time of creation by the engine's clock.
     pub now: Timestamp,
-    /// Nodes that can verify copies, once the data version allows it.
+    /// Nodes that can verify copies.
     verifiers: Vec<NodeId>,
     successors: OnceLock<Successors>,
     sieve: OnceLock<Sieve>,
@@ -84,10 +82,8 @@ impl NodeMap {
             late_after: input.brake.late_after,
             max_away: input.brake.max_away,
         };
-        if input.can_verify {
-            let verifiers = map.nodes().filter(|node| is_verifier(node.row));
-            map.verifiers = verifiers.map(|node| node.id.clone()).collect();
-        }
+        let verifiers = map.nodes().filter(|node| is_verifier(node.row));
+        map.verifiers = verifiers.map(|node| node.id.clone()).collect();
         let with_usage = map.nodes().map(|mut node| {
             if let Some(usage) = input.usage.get(node.id) {
                 node.has_chunks = Some(!usage.is_empty());

@@ -211,7 +211,6 @@ pub(crate) fn node_map(nodes: impl IntoIterator<Item = TestNode>) -> NodeMap {
             late_after: Millis::from_seconds(49),
             max_away: Millis::from_seconds(86_400),
         },
-        can_verify: true,
     };
     NodeMap::new(input, |_| ByteSize::ZERO)
 }

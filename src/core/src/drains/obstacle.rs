@@ -117,14 +117,13 @@ impl<'a> DrainCheck<'a> {
     }
 
     /// Returns the outage of this node, which must not endanger the chunks of its earlier ids.
-    pub fn outage(&self, has_audits: bool) -> Outage<'a, NodeMap> {
+    pub fn outage(&self) -> Outage<'a, NodeMap> {
         let stopped = [(self.node.id, self.node.row)].into();
-        Outage::new(self.nodes, self.cluster, stopped, has_audits)
+        Outage::new(self.nodes, self.cluster, stopped)
     }
 
-    /// Returns the obstacle if the node may have more chunks than were added. `has_inventories` says that the data version allows
-    /// the leader to ask for an inventory.
-    pub fn unexplained_chunks(&self, has_inventories: bool) -> Option<Obstacle> {
+    /// Returns the obstacle if the node may have more chunks than were added.
+    pub fn unexplained_chunks(&self) -> Option<Obstacle> {
         let row = self.node.row;
         let reported = self.beat.map_or(0, |beat| beat.stats.chunks_stored);
         // The last number of a silent node includes the copies that were replaced since. But its machine may run under a new id.
@@ -132,7 +131,7 @@ impl<'a> DrainCheck<'a> {
             return self.unexplained_at_start(reported);
         }
         let reports_more = reported > self.known;
-        let can_be_asked = has_inventories && row.kind().sends_inventories();
+        let can_be_asked = row.kind().sends_inventories();
         if can_be_asked && (row.kind().verifies() || reports_more) {
             let was_asked = row.disk.needs_inventory || row.disk.since > self.drain.since;
             Some(Obstacle::Inventory { was_asked })

@@ -18,16 +18,14 @@ pub struct Outage<'a, N> {
     cluster: Option<&'a ClusterRow>,
     stopped: BTreeMap<&'a NodeId, &'a NodeRow>,
     endpoints: BTreeSet<String>,
-    has_audits: bool,
 }
 
 impl<'a, N: NodeLookup> Outage<'a, N> {
-    /// Describes a stop of nodes. `has_audits` says that the data version allows audits.
+    /// Describes a stop of nodes.
     pub fn new(
         nodes: &'a N,
         cluster: Option<&'a ClusterRow>,
         stopped: BTreeMap<&'a NodeId, &'a NodeRow>,
-        has_audits: bool,
     ) -> Self {
         let endpoints = stopped.values().map(|node| node.endpoint());
         let endpoints = endpoints.filter(|endpoint| !endpoint.is_empty()).collect();
@@ -36,7 +34,6 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             cluster,
             stopped,
             endpoints,
-            has_audits,
         }
     }
 
@@ -94,10 +91,6 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             (
                 self.nodes.is_local(id) && !self.stops_only_neighbours_of(node),
                 "on a node that clients outside its network may not reach",
-            ),
-            (
-                is_verifiable && !self.has_audits,
-                "at an address that cannot be tested before data version 7 (see `coordinator cluster status`)",
             ),
             (
                 is_verifiable && !self.has_verifier_for(id),
@@ -212,30 +205,24 @@ mod tests {
             other_sizes: Vec::new(),
             codings: Vec::new(),
         };
-        for (verifiers, has_audits, is_trusted) in [
-            (&["n1", "n2"][..], true, true),
-            (&["n1", "n2"], false, false),
-            (&["n1"], true, false),
-            (&["n1", "late"], true, false),
-            (&[], true, false),
+        for (verifiers, is_trusted) in [
+            (&["n1", "n2"][..], true),
+            (&["n1"], false),
+            (&["n1", "late"], false),
+            (&[], false),
         ] {
             let nodes = Nodes(
                 node.clone(),
                 verifiers.iter().copied().map(NodeId::from).collect(),
             );
-            let doubt =
-                Outage::new(&nodes, None, BTreeMap::new(), has_audits).doubt(&chunk, &"n1".into(), &node);
-            assert_eq!(
-                doubt.is_none(),
-                is_trusted,
-                "{verifiers:?}, {has_audits}: {doubt:?}"
-            );
+            let doubt = Outage::new(&nodes, None, BTreeMap::new()).doubt(&chunk, &"n1".into(), &node);
+            assert_eq!(doubt.is_none(), is_trusted, "{verifiers:?}: {doubt:?}");
             let mut faulty = nodes;
             faulty
                 .0
                 .capabilities
                 .insert(DISK_FAULT.to_owned(), "missing".to_owned());
-            let outage = Outage::new(&faulty, None, BTreeMap::new(), has_audits);
+            let outage = Outage::new(&faulty, None, BTreeMap::new());
             assert!(outage.doubt(&chunk, &"n1".into(), &node).is_some());
         }
     }

@@ -195,7 +195,7 @@ impl AuditSchedule {
         let is_pause_over =
             round.context.now.since(self.self_tested_at) >= round.heartbeat_interval.times(pause);
         let has_restarted = self.self_tested_at < node.row.disk.since;
-        if round.context.weighs_witnesses() && (is_pause_over || has_restarted) {
+        if is_pause_over || has_restarted {
             Some(node.id)
         } else {
             None
@@ -270,9 +270,6 @@ impl<'n> AuditRound<'n> {
 
     /// Returns the nodes whose confinement to their sites begins or ends.
     pub fn confinements(&self, replication_factor: usize) -> Vec<(NodeId, bool)> {
-        if !self.context.knows_routes() {
-            return Vec::new();
-        }
         let confined = self.nodes.sites().to_confine(self.nodes, replication_factor);
         let changed = self.nodes.nodes().filter(|node| {
             node.row.serves_reads() && node.row.reach.is_confined != confined.contains(node.id)
@@ -358,8 +355,7 @@ impl<'n> AuditRound<'n> {
     }
 
     fn can_audit(&self, node: &NodeId, row: &ChunkRow) -> bool {
-        let tests_address =
-            || self.context.weighs_witnesses() && addresses_to_test(row, self.nodes).any(|id| id == node);
+        let tests_address = || addresses_to_test(row, self.nodes).any(|id| id == node);
         row.is_referenced() && (row.state_on(node) == Some(CopyState::Stored) || tests_address())
     }
 }

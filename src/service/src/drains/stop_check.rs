@@ -122,7 +122,7 @@ impl Drains {
             };
             stopped.insert(id, node);
         }
-        let outage = Outage::new(&*node_map, cluster.as_ref(), stopped, true);
+        let outage = Outage::new(&*node_map, cluster.as_ref(), stopped);
         let mut findings = Findings::default();
         if self.base.is_restoring(cluster.as_ref()) {
             let nodes = outage.stopped().keys().copied().cloned().collect();

@@ -94,7 +94,6 @@ impl CachedNodes {
             usage,
             now,
             brake: *policy,
-            can_verify: true,
         };
         let build_map = move || {
             let cached = Self {
@@ -236,7 +235,6 @@ mod tests {
                 late_after: Millis::from_seconds(45),
                 max_away: Millis::from_seconds(86_400),
             },
-            can_verify: true,
         };
         CachedNodes {
             map: Arc::new(NodeMap::new(input, |_| ByteSize::ZERO)),

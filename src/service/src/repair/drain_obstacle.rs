@@ -107,10 +107,10 @@ impl Repairer {
         if check.rows_suffice() {
             return Ok(None);
         }
-        let outage = check.outage(true);
+        let outage = check.outage();
         if let Some(earlier) = self.needed_earlier_id(id, &outage, node_map, deadline).await? {
             return Ok(Some(Obstacle::EarlierId(earlier)));
         }
-        Ok(check.unexplained_chunks(true))
+        Ok(check.unexplained_chunks())
     }
 }

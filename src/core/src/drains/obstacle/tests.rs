@@ -78,41 +78,30 @@ fn reported_chunks_that_no_row_explains_are_an_obstacle() {
     let inventory = |was_asked| Some(Obstacle::Inventory { was_asked });
     let unlisted = |known| Some(Obstacle::Unlisted { reported: 10, known });
     // Each node reports ten chunks.
-    for (node, rows, has_inventories, expected) in [
-        (store("a"), 10, true, inventory(false)),
+    for (node, rows, expected) in [
+        (store("a"), 10, inventory(false)),
         (
             store("a").disk(|disk| disk.needs_inventory = true),
             10,
-            true,
             inventory(true),
         ),
-        (
-            store("a").disk(|disk| disk.since = NOW),
-            10,
-            true,
-            inventory(true),
-        ),
-        (store("a"), 9, false, unlisted(9)),
-        (store("a").silent_for(100), 0, true, None),
-        (old_store("a"), 10, true, None),
-        (old_store("a"), 9, true, inventory(false)),
-        (basic_node("a"), 10, true, None),
-        (basic_node("a"), 9, true, unlisted(9)),
-        (basic_node("a").silent_for(100), 10, true, None),
-        (basic_node("a").silent_for(100), 9, true, unlisted(9)),
+        (store("a").disk(|disk| disk.since = NOW), 10, inventory(true)),
+        (store("a").silent_for(100), 0, None),
+        (old_store("a"), 10, None),
+        (old_store("a"), 9, inventory(false)),
+        (basic_node("a"), 10, None),
+        (basic_node("a"), 9, unlisted(9)),
+        (basic_node("a").silent_for(100), 10, None),
+        (basic_node("a").silent_for(100), 9, unlisted(9)),
         // It was inactive before its drain.
-        (basic_node("a").silent_for(1_001), 0, true, None),
+        (basic_node("a").silent_for(1_001), 0, None),
     ] {
         let nodes = four_stores([node.clone().draining()]);
         let mut check = check(&node.id, &nodes).unwrap();
         for _ in 0..rows {
             check.add_chunk(&chunk(&[("a", Assigned)]));
         }
-        assert_eq!(
-            check.unexplained_chunks(has_inventories),
-            expected,
-            "{rows} rows of {node:?}"
-        );
+        assert_eq!(check.unexplained_chunks(), expected, "{rows} rows of {node:?}");
     }
 }
 

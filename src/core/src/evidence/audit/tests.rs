@@ -18,7 +18,7 @@ fn round(nodes: &NodeMap, seconds_later: u64) -> AuditRound<'_> {
         context: Context {
             index: AppliedIndex::new(1),
             now: NOW.plus(Millis::from_seconds(seconds_later)),
-            version: Version::WITNESSES,
+            version: Version::NEWEST,
         },
         heartbeat_interval: Millis::from_seconds(10),
     }
@@ -138,8 +138,6 @@ fn only_witness_tests_itself_more_often_after_a_failure() {
             is_due,
             "after {seconds} s"
         );
-        round.context.version = Version(14);
-        assert_eq!(schedule.due_self_test(&round), None);
     }
 }
 

@@ -229,7 +229,7 @@ fn node_must_not_stop_if_the_other_copy_may_go_away() {
     ] {
         let (nodes, id) = (four_stores([other]), NodeId::from("a"));
         let row = nodes.node(&id).unwrap();
-        let outage = Outage::new(&nodes, None, [(&id, row)].into(), true);
+        let outage = Outage::new(&nodes, None, [(&id, row)].into());
         assert!(outage.risk(&on(&["a", "b"]), &id, row).is_some());
         assert_eq!(outage.risk(&on(&["a", "b", "c"]), &id, row), None);
     }
