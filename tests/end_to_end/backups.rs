@@ -478,10 +478,6 @@ async fn replica_with_incomplete_files_names_the_backup_to_restore() {
     let mut node = TestNode::start().await;
     node.register_nodes(1).await;
     succeeded(&backup(&["create"], &[("COORDINATOR_ENDPOINT", node.rest().base())]).await);
-    until("the log has its final format", async || {
-        (!node.data().join("coordinator.log.db").exists()).then_some(())
-    })
-    .await;
     assert_eq!(node.stop().await, Some(0));
     std::fs::remove_dir_all(node.data().join("coordinator.journal")).unwrap();
     let environment = [

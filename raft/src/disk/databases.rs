@@ -1,10 +1,20 @@
 //! Operations that involve several files of a disk.
 
+use zephyrfs_journal::Storage as _;
+
 use super::open::{CheckedDatabase, open_checked};
-use super::{DatabaseKind, Disk};
+use super::{DatabaseKind, Disk, JournalKind};
 use crate::error::StoreError;
 
 impl dyn Disk {
+    /// Name of the log in messages.
+    pub(crate) fn log_name(&self) -> String {
+        match self.journal(JournalKind::Log) {
+            Ok(Some(journal)) => journal.path(""),
+            Ok(None) | Err(_) => self.name(DatabaseKind::Log),
+        }
+    }
+
     /// Opens the database of an incoming snapshot; creates it if it does not exist.
     ///
     /// # Errors

@@ -17,12 +17,12 @@ use crate::error::{Doing, StoreError};
 /// Time for which a measurement of free space is used again. Every write asks, and the reserve lasts much longer.
 const SPACE_VALIDITY: Duration = Duration::from_millis(5);
 
-/// Databases as files in one directory: `coordinator.db` contains the state, `coordinator.log.db` the log, and
+/// Databases as files in one directory: `coordinator.db` contains the state, the directory `coordinator.journal` the log, and
 /// `coordinator.incoming.db` a snapshot while it is received. An import also uses `coordinator.staging.db`.
 /// The checksums of the state and of a snapshot are in `coordinator.checksums` and `coordinator.incoming.checksums`.
 ///
-/// The directory `coordinator.journal` contains the log instead of `coordinator.log.db` once it exists.
-/// `coordinator.journal.new` is an unfinished copy.
+/// `coordinator.journal.new` and `coordinator.journal.next` are journals that are not in use yet. `coordinator.log.db` exists only
+/// while there is no journal.
 ///
 /// `coordinator.new.db` is a database that is being created. `coordinator.damaged.db`, `coordinator.damaged.log.db` and `coordinator.damaged.journal` are replaced data.
 /// `coordinator.ballast` only holds space.
@@ -33,7 +33,8 @@ pub struct Files {
     incoming: PathBuf,
     staging: PathBuf,
     journal: PathBuf,
-    journal_copy: PathBuf,
+    unfinished_journal: PathBuf,
+    replacement_journal: PathBuf,
     new: PathBuf,
     damaged_state: PathBuf,
     damaged_log: PathBuf,
@@ -69,7 +70,8 @@ impl Files {
             incoming: state.with_extension("incoming.db"),
             staging: state.with_extension("staging.db"),
             journal: state.with_extension("journal"),
-            journal_copy: state.with_extension("journal.new"),
+            unfinished_journal: state.with_extension("journal.new"),
+            replacement_journal: state.with_extension("journal.next"),
             new: state.with_extension("new.db"),
             damaged_state: state.with_extension("damaged.db"),
             damaged_log: state.with_extension("damaged.log.db"),
@@ -124,7 +126,8 @@ impl Files {
     fn journal_path(&self, kind: JournalKind) -> &Path {
         match kind {
             JournalKind::Log => &self.journal,
-            JournalKind::Copy => &self.journal_copy,
+            JournalKind::Unfinished => &self.unfinished_journal,
+            JournalKind::Replacement => &self.replacement_journal,
             JournalKind::Damaged => &self.damaged_journal,
         }
     }

@@ -46,7 +46,7 @@ use crate::error::StoreError;
 /// A database of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DatabaseKind {
-    /// The Raft log, vote and identity.
+    /// The log of an old release, or the lock of a directory that has no journal yet.
     Log,
     /// The applied rows.
     State,
@@ -95,10 +95,12 @@ impl DatabaseKind {
 /// A directory for a journal of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum JournalKind {
-    /// The log. It replaces the log database.
+    /// The Raft log, vote and identity.
     Log,
-    /// A copy of the log database that may be incomplete.
-    Copy,
+    /// A journal that is being created.
+    Unfinished,
+    /// An empty log that is about to replace lost data.
+    Replacement,
     /// A log that was replaced because the replica had lost data.
     Damaged,
 }

@@ -20,15 +20,12 @@ const SNAPSHOT_BYTES: u64 = 256 << 20;
 /// longer than writing this much log.
 const KEEP_BYTES: u64 = 2 << 30;
 
-/// The log is moved to a journal at this data version. Programs that do not know journals support only earlier versions.
-const JOURNAL_VERSION: Version = Version(3);
-
 /// Starts the periodic disk tasks. They run until the engine is dropped.
 pub(super) fn start_housekeeping<R: AsyncRuntime>(engine: &Arc<RaftEngine<R>>, every: Duration) {
     let engine = Arc::downgrade(engine);
     drop(R::spawn(async move {
         let mut grown = 0;
-        let mut is_moving_log = false;
+        let mut has_cluster_id = false;
         let mut is_complete = false;
         loop {
             R::sleep(every).await;
@@ -44,27 +41,21 @@ pub(super) fn start_housekeeping<R: AsyncRuntime>(engine: &Arc<RaftEngine<R>>, e
             }
             engine.limit_log(KEEP_BYTES).await;
             engine.purge_damaged_entries().await;
-            is_moving_log = is_moving_log || engine.move_log().await;
+            has_cluster_id = has_cluster_id || engine.store_cluster_id().await;
             is_complete = is_complete || engine.delete_replaced_data();
         }
     }));
 }
 
 impl<R: AsyncRuntime> RaftEngine<R> {
-    /// Lets the log move to a journal if no older program can open the data any more. Returns true if it does.
-    async fn move_log(&self) -> bool {
-        if self.store.read().header().version() < JOURNAL_VERSION {
+    /// Copies the cluster id into the state, for the case that the log is lost. Returns true once it is on disk.
+    async fn store_cluster_id(&self) -> bool {
+        // Until then, the release that wrote the state must be able to read it.
+        if self.version() < Version::OLDEST_SERVED {
             return false;
         }
-        // Written in time for the case that the log is lost.
         self.store.write().header_mut().cluster_id = Some(self.log.identity().cluster_id.clone());
-        // Older programs do not find the log afterwards, and would start with an empty one. They refuse the format of the state,
-        // which must be on disk for that.
-        let is_refused = self.store.flush().await.is_ok();
-        if is_refused {
-            self.log.move_to_journal();
-        }
-        is_refused
+        self.store.flush().await.is_ok()
     }
 
     /// Deletes data that was replaced because a part of it was lost, as soon as this replica is a voter, because it has all

@@ -216,7 +216,7 @@ async fn check_with_peers<R: AsyncRuntime>(options: &Options, data: &OpenedData<
 /// Reads the cluster to which damaged data belongs from the intact part.
 async fn former_peers<R: AsyncRuntime>(options: &Options) -> Option<FormerPeers> {
     let header = readable(|| read_header(&*options.disk)).unwrap_or_default();
-    let log = readable(|| StoppedLog::<R>::open(&*options.disk)).flatten();
+    let log = readable(|| StoppedLog::open(&*options.disk)).flatten();
     let log = log.map(|log| (log.cluster_id().to_owned(), log.raft_id()));
     let (log_cluster_id, log_raft_id) = log.unwrap_or_default();
     let membership = header.membership.as_ref().map(|(_, membership)| membership);

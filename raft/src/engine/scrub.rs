@@ -84,13 +84,10 @@ impl<R: AsyncRuntime> Scrub<R> {
 
     /// Writes to deleted or replaced files succeed, but the next start would not find them.
     fn check_files(&self) -> Result<(), StoreError> {
-        // In this order, because the database is deleted after the journal has replaced it.
-        let has_database = self.disk.exists(DatabaseKind::Log)?;
         let journal = self.disk.journal(JournalKind::Log)?;
-        let has_log = has_database || journal.is_some();
         let has_state = self.disk.exists(DatabaseKind::State)? && !self.disk.is_state_gone();
-        let missing = match (has_state, has_log) {
-            (true, true) => match journal.map(zephyrfs_journal::missing_file).transpose()?.flatten() {
+        let missing = match (has_state, journal) {
+            (true, Some(journal)) => match zephyrfs_journal::missing_file(journal)? {
                 Some(path) => path,
                 None => {
                     return self
@@ -100,7 +97,7 @@ impl<R: AsyncRuntime> Scrub<R> {
                         .map_err(|source| self.state_error(source));
                 }
             },
-            (true, false) => format!("the Raft log beside {}", self.store.path()),
+            (true, None) => format!("the Raft log beside {}", self.store.path()),
             (false, _) => self.store.path().to_owned(),
         };
         let error = StoreError::Deleted { path: missing };

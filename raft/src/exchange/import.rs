@@ -4,7 +4,7 @@
 //! as importing, so no server and no other import can start. If an import fails or is interrupted, the mark stays:
 //! servers refuse to start, and the next import deletes the leftovers.
 //!
-//! At the end, one commit turns the log into that of a new replica, and a rename makes the rows its state. After a
+//! At the end, one rename creates the log of a new replica, and another makes the rows its state. After a
 //! crash between these two steps, the log refers to a missing state, and no server starts.
 
 use std::collections::BTreeMap;
@@ -365,7 +365,8 @@ impl Importer {
             ..
         } = self;
         drop((state, database));
-        let cluster_id = log.begin_cluster::<R>(log_id_from_record::<R>(applied), TERM + 1, peer)?;
+        let cluster_id =
+            log.begin_cluster::<R>(&*temporary.0, log_id_from_record::<R>(applied), TERM + 1, peer)?;
         temporary.0.promote_incoming()?;
         Ok(Imported { cluster_id })
     }

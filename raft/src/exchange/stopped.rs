@@ -54,13 +54,13 @@ impl StoppedReplica {
     }
 
     pub(crate) fn open_on<R: AsyncRuntime>(disk: &dyn Disk) -> Result<Self, StoreError> {
-        let log = StoppedLog::<R>::open(disk)?.ok_or_else(|| StoreError::NothingToExport {
+        let log = StoppedLog::open(disk)?.ok_or_else(|| StoreError::NothingToExport {
             path: disk.name(DatabaseKind::State),
         })?;
-        Self::open_with(disk, Some(&log))
+        Self::open_with::<R>(disk, Some(&log))
     }
 
-    fn open_with<R: AsyncRuntime>(disk: &dyn Disk, log: Option<&StoppedLog<R>>) -> Result<Self, StoreError> {
+    fn open_with<R: AsyncRuntime>(disk: &dyn Disk, log: Option<&StoppedLog>) -> Result<Self, StoreError> {
         let no_rows = || StoreError::NothingToExport {
             path: disk.name(DatabaseKind::State),
         };
@@ -81,7 +81,7 @@ impl StoppedReplica {
         if let Some(log) = log {
             log.check_pair(disk, state.header().raft_id)?;
             let applied = state.header().applied.map(|applied| applied.index);
-            for entry in log.entries_after(applied)? {
+            for entry in log.entries_after::<R>(applied)? {
                 apply_entry::<R>(&mut state, &entry?)?;
             }
             let last = state.header().applied.map_or(0, |applied| applied.index);

@@ -4,9 +4,8 @@
 //! one commit with the next one. Votes, appends, truncations and purges share a queue, in order, because a vote that was stored
 //! before earlier entries could lose a commit.
 //!
-//! The storage is a database or a [journal], see [`backend`].
+//! The storage is a [journal].
 
-mod backend;
 mod database;
 mod identity;
 mod journal;
@@ -26,10 +25,10 @@ mod volume;
 mod write;
 mod writer;
 
+#[cfg(test)]
+pub(crate) use database::move_to_database;
 pub(crate) use identity::{Identity, mint_cluster_id};
 pub(crate) use new::NewLog;
-#[cfg(test)]
-pub(crate) use open::prepare_journal;
 pub(crate) use pairing::check_same_replica;
 pub(crate) use reached::{forget_reached, older_log, reached, record_reached};
 pub(crate) use record::{

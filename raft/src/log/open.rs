@@ -1,95 +1,81 @@
-//! Opening the log of a replica, in whichever storage it is.
+//! Opening the log of a replica, and creating its journal first if it has none.
 
-use std::sync::Arc;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use openraft::type_config::AsyncRuntime;
+use zephyrfs_journal::{Journal, Storage as _};
 
 use super::Identity;
-use super::backend::OpenedLog;
-use super::database::{CACHE_BYTES, DatabaseBackend, load};
-use super::journal::{ToJournal, open_journal};
-use crate::disk::{DatabaseKind, Disk, open_database, refuse_bbolt};
+use super::database::LogDatabase;
+use super::journal::{Header, JournalWriter, load};
+use super::tail::Tail;
+use crate::disk::{DatabaseKind, Disk, JournalKind};
 use crate::error::StoreError;
+
+/// A log that is open for writing.
+pub(super) struct OpenedLog<R: AsyncRuntime> {
+    pub(super) journal: JournalWriter,
+    pub(super) tail: Tail<R>,
+}
 
 /// Opens the log of a replica. Creates one with a new identity if there is none.
 ///
 /// # Errors
 /// The reason why it cannot be opened.
 pub(super) fn open_log<R: AsyncRuntime>(disk: &dyn Disk) -> Result<OpenedLog<R>, StoreError> {
-    let Some(opened) = open_journal::<R>(disk)? else {
-        return open_log_database::<R>(disk);
-    };
-    // Left by a migration that was interrupted after its last step, or created by an older program that did not find a log.
+    if disk.journal(JournalKind::Log)?.is_none() {
+        // The database library panics on some damage.
+        catch_unwind(AssertUnwindSafe(|| create_journal::<R>(disk))).unwrap_or_else(|_| {
+            Err(StoreError::Damaged {
+                path: disk.name(DatabaseKind::Log),
+                reason: "the database library panicked".to_owned(),
+            })
+        })?;
+    }
+    let directory = disk
+        .journal(JournalKind::Log)?
+        .ok_or_else(|| StoreError::Deleted {
+            path: disk.log_name(),
+        })?;
+    // The process that renamed the journal may have ended before it synced the directory. A power cut could then bring back the
+    // previous log, without the votes that are stored here from now on.
+    disk.sync_directory()?;
+    let path = directory.path("");
+    let journal = Journal::open(directory, disk.segment_bytes())?;
+    if journal.has_torn_tail() {
+        tracing::info!(path, "Removed an incomplete write at the end of the Raft log");
+    }
+    let (header, tail) = load::<R>(&journal.reader(), &path)?;
+    // Beside a journal, these are leftovers.
     if disk.exists(DatabaseKind::Log)? {
         disk.remove(DatabaseKind::Log)?;
     }
-    Ok(opened)
+    if disk.journal(JournalKind::Replacement)?.is_some() {
+        disk.remove_journal(JournalKind::Replacement)?;
+    }
+    let journal = JournalWriter::new(journal, header);
+    Ok(OpenedLog { journal, tail })
 }
 
-fn open_log_database<R: AsyncRuntime>(disk: &dyn Disk) -> Result<OpenedLog<R>, StoreError> {
-    if !disk.exists(DatabaseKind::Log)? {
-        // A new log would prevent the import of that file.
-        refuse_bbolt(disk)?;
+/// Creates the journal from the log of an old release, from the replacement of lost data, or for a new replica.
+fn create_journal<R: AsyncRuntime>(disk: &dyn Disk) -> Result<(), StoreError> {
+    let database = LogDatabase::lock(disk)?;
+    if disk.journal(JournalKind::Log)?.is_some() {
+        // Another process was faster.
+        return Ok(());
     }
-    let path = disk.name(DatabaseKind::Log);
-    let database = open_database(disk, DatabaseKind::Log, CACHE_BYTES)?;
-    let identity = Identity::load_or_mint::<R>(&database, &path)?;
-    let tail = load::<R>(&database)?;
-    let database = Arc::new(database);
-    let purged = tail.purged.map(|purged| purged.index);
-    Ok(OpenedLog {
-        identity,
-        tail,
-        migration: Some(Box::new(ToJournal::new::<R>(
-            disk.shared(),
-            Arc::clone(&database),
-        ))),
-        backend: Box::new(DatabaseBackend::new(database, purged)),
-    })
-}
-
-/// Moves the log of a replica that is not running to a journal. Creates a log if there is none.
-#[cfg(test)]
-pub(crate) fn prepare_journal<R: AsyncRuntime>(disk: &dyn Disk) {
-    if let Some(mut migration) = open_log::<R>(disk).unwrap().migration {
-        while !migration.copy_step().unwrap() {}
-        drop(migration.finish().unwrap());
+    if let Some(header) = database.header()? {
+        let entries = database.entries(header.first_index())?;
+        let mut journal = JournalWriter::create::<R>(disk, header)?;
+        journal.append_encoded(entries)?;
+        journal.publish(disk, JournalKind::Log)?;
+        tracing::info!(path = disk.log_name(), "Moved the Raft log to a journal");
+        return Ok(());
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use openraft::TokioRuntime;
-    use tempfile::TempDir;
-
-    use super::open_log;
-    use crate::disk::{DatabaseKind, Disk, Files};
-    use crate::error::StoreError;
-    use crate::tests::support::{content, disk};
-
-    #[test]
-    fn migration_changes_nothing_in_a_directory_that_has_replaced_its_own() {
-        let open = |disk: &Files| {
-            drop(disk.open(DatabaseKind::State).unwrap());
-            open_log::<TokioRuntime>(disk).unwrap().migration.unwrap()
-        };
-        for is_copied in [false, true] {
-            let directory = TempDir::new().unwrap();
-            let [own, other, trash] = ["own", "other", "trash"].map(|name| directory.path().join(name));
-            let mut migration = open(&disk(&own));
-            // The other replica was stopped during its own migration.
-            assert!(open(&disk(&other)).copy_step().unwrap());
-            let before = content(&other);
-            assert!(!is_copied || migration.copy_step().unwrap());
-            std::fs::rename(&own, trash).unwrap();
-            std::fs::rename(other, &own).unwrap();
-            let refused = if is_copied {
-                migration.finish().map(drop)
-            } else {
-                migration.copy_step().map(drop)
-            };
-            assert!(matches!(refused, Err(StoreError::Deleted { .. })), "{refused:?}");
-            assert!(content(&own) == before);
-        }
+    database.refuse_import()?;
+    if disk.journal(JournalKind::Replacement)?.is_some() {
+        return disk.rename_journal(JournalKind::Replacement, JournalKind::Log);
     }
+    let header = Header::new(Identity::mint::<R>());
+    JournalWriter::create::<R>(disk, header)?.publish(disk, JournalKind::Log)
 }

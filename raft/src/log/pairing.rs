@@ -3,7 +3,7 @@
 use crate::disk::{DatabaseKind, Disk};
 use crate::error::StoreError;
 
-/// Both databases must be of one replica: a state without its log has forgotten votes, a log without its state has
+/// Both must be of one replica: a state without its log has forgotten votes, a log without its state has
 /// forgotten what it purged. An empty state has zero for a raft id.
 pub(crate) fn check_same_replica(
     disk: &dyn Disk,
@@ -14,7 +14,7 @@ pub(crate) fn check_same_replica(
     let is_empty = raft_id_of_state == 0;
     if (is_empty && is_purged) || (!is_empty && raft_id_of_state != raft_id) {
         return Err(StoreError::Mismatched {
-            log: disk.name(DatabaseKind::Log),
+            log: disk.log_name(),
             state: disk.name(DatabaseKind::State),
         });
     }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use openraft::type_config::AsyncRuntime;
 use openraft::{OptionalSend, RaftLogReader};
 
-use super::backend::CurrentEntries;
+use super::journal::StoredEntries;
 use super::shared::Shared;
 use super::tail::size_of;
 use super::{Entry, LogId, Vote};
@@ -21,7 +21,7 @@ const BATCH_BYTES: usize = 2 << 20;
 /// Reads the log.
 pub(crate) struct LogReader<R: AsyncRuntime> {
     shared: Arc<Shared<R>>,
-    stored: CurrentEntries<R>,
+    stored: StoredEntries,
 }
 
 impl<R: AsyncRuntime> Clone for LogReader<R> {
@@ -34,7 +34,7 @@ impl<R: AsyncRuntime> Clone for LogReader<R> {
 }
 
 impl<R: AsyncRuntime> LogReader<R> {
-    pub(super) fn new(shared: Arc<Shared<R>>, stored: CurrentEntries<R>) -> Self {
+    pub(super) fn new(shared: Arc<Shared<R>>, stored: StoredEntries) -> Self {
         Self { shared, stored }
     }
 
@@ -115,10 +115,9 @@ impl<R: AsyncRuntime> LogReader<R> {
                 }
                 first.min(end)
             };
-            // A storage that replaces another one also has the entries that left memory before.
             has_room = self
                 .stored
-                .read(from, in_memory_from, &mut |entry| batch.add(entry))?;
+                .read::<R>(from, in_memory_from, &mut |entry| batch.add(entry))?;
             from = in_memory_from;
         }
     }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::type_config::AsyncRuntime;
 use openraft::{EntryPayload, Membership};
-use redb::TableDefinition;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use zephyrfs_core::encoding::{self, Encoded, Version};
@@ -14,15 +13,6 @@ use super::{Entry, LogId, Vote};
 use crate::error::StoreError;
 use crate::state::{LogIdRecord, MembershipRecord};
 use crate::types::{LeaderTerm, LogCommand, LogData, Peer};
-
-/// Entries by index.
-pub(super) const ENTRIES: TableDefinition<'static, u64, &'static [u8]> = TableDefinition::new("entries");
-/// Single values by name.
-pub(super) const VALUES: TableDefinition<'static, &'static str, &'static [u8]> =
-    TableDefinition::new("values");
-
-/// The newest format of the log that this version reads and writes.
-pub(super) const FORMAT: u32 = 3;
 
 /// What stands before an entry's payload.
 #[derive(Serialize, Deserialize)]
@@ -257,15 +247,4 @@ impl VoteRecord {
             committed,
         }
     }
-}
-
-/// Encodes a vote.
-pub(super) fn encode_vote<R: AsyncRuntime>(vote: &Vote<R>) -> Result<Vec<u8>, StoreError> {
-    encode_value(&VoteRecord::new::<R>(vote))
-}
-
-/// Decodes a vote.
-pub(super) fn decode_vote<R: AsyncRuntime>(bytes: &[u8]) -> Result<Vote<R>, StoreError> {
-    let record: VoteRecord = decode_value(bytes)?;
-    Ok(record.vote::<R>())
 }

@@ -9,23 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::type_config::AsyncRuntime;
 use openraft::{EntryPayload, Membership};
-use redb::{Database, Durability};
-use zephyrfs_journal::{Journal, Reader, Storage};
 
-use super::backend::Backend;
-use super::database::{CACHE_BYTES, COMMITTED_KEY, PURGED_KEY, VOTE_KEY, load};
-use super::identity::{FORMAT_KEY, IDENTITY_KEY, Identity, mint_cluster_id, refuse_half_an_import};
-use super::journal::{self, JournalBackend};
-use super::pairing::check_same_replica;
-use super::record::{
-    ENTRIES, FORMAT, VALUES, encode_entry, encode_value, encode_vote, log_id_from_record, log_id_to_record,
-};
-use super::stopped::stopped_journal;
-use super::tail::Tail;
+use super::identity::{Identity, mint_cluster_id};
+use super::journal::JournalWriter;
+use super::open::open_log;
+use super::record::log_id_from_record;
 use super::write::Change;
-use super::{Entry, LogId, Vote};
-use crate::disk::{DatabaseKind, Disk, open_database, open_database_read_only};
-use crate::error::{Doing, StoreError};
+use super::{Entry, LogId, StoppedLog};
+use crate::disk::{DatabaseKind, Disk};
+use crate::error::StoreError;
 use crate::state::read_header;
 use crate::types::{LeaderTerm, Peer};
 
@@ -56,14 +48,16 @@ pub(crate) fn recover<R: AsyncRuntime>(
 ) -> Result<Recovered, StoreError> {
     let path = disk.name(DatabaseKind::State);
     let nothing = || StoreError::NothingToRecover { path: path.clone() };
-    let StoppedStorage {
-        identity,
-        tail,
-        target,
-    } = StoppedStorage::<R>::open(disk, really)?.ok_or_else(nothing)?;
+    let log = StoppedLog::open(disk)?;
+    let log = log
+        .filter(|log| !log.cluster_id().is_empty())
+        .ok_or_else(nothing)?;
+    let stored = log.header().clone();
+    let identity = &stored.identity;
+    let last_stored = stored.last.map(log_id_from_record::<R>);
     let header = read_header(disk)?;
     // What would not start afterwards is not touched.
-    check_same_replica(disk, identity.raft_id, tail.purged.is_some(), header.raft_id)?;
+    log.check_pair(disk, header.raft_id)?;
     let membership = header.membership.as_ref().map(|(_, membership)| membership);
     if let Some(owner) = membership.and_then(|members| members.owner_of_copy(identity.raft_id, &peer.name)) {
         return Err(StoreError::Copied {
@@ -73,10 +67,10 @@ pub(crate) fn recover<R: AsyncRuntime>(
         });
     }
     let applied = header.applied.map(log_id_from_record::<R>);
-    if tail.purged.map(|purged| purged.index) > applied.map(|applied| applied.index) {
+    if stored.purged.map(|purged| purged.index) > applied.map(|applied| applied.index) {
         return Err(StoreError::OlderState { path });
     }
-    let last = tail.last.max(applied).ok_or_else(nothing)?;
+    let last = last_stored.max(applied).ok_or_else(nothing)?;
     let members = membership.iter().flat_map(|membership| &membership.members);
     let mut left_behind: Vec<String> = members
         .filter(|(id, ..)| *id != identity.raft_id)
@@ -92,94 +86,26 @@ pub(crate) fn recover<R: AsyncRuntime>(
         left_behind,
     };
     if really {
+        drop(log);
+        let mut journal = open_log::<R>(disk)?.journal;
+        if *journal.header() != stored {
+            // A replica has run in between.
+            return Err(StoreError::Locked { path });
+        }
+        let voted_in = stored.vote.map_or(0, |vote| vote.vote::<R>().leader_id.term);
         let new_cluster = NewCluster::<R> {
             cluster_id: recovered.new_cluster.clone(),
             raft_id: identity.raft_id,
-            term: last
-                .leader_id
-                .term
-                .max(tail.vote.map_or(0, |vote| vote.leader_id.term))
-                + 1,
+            term: last.leader_id.term.max(voted_in) + 1,
             // A state that is ahead of the log leaves a gap, which counts as purged.
-            purged: applied.filter(|_| applied > tail.last),
+            purged: applied.filter(|_| applied > last_stored),
             last_index: last.index,
         };
-        match target {
-            Target::Database(database) => new_cluster.write(&database, peer)?,
-            Target::Journal(mut journal) => new_cluster.write_to_journal(&mut journal, peer)?,
-            Target::ReadOnly => {}
-        }
+        new_cluster.write(&mut journal, peer)?;
         // There is no majority any more that could know better.
         disk.remove_marks()?;
     }
     Ok(recovered)
-}
-
-/// The log of a stopped replica that belongs to a cluster.
-struct StoppedStorage<R: AsyncRuntime> {
-    identity: Identity,
-    tail: Tail<R>,
-    target: Target,
-}
-
-/// Storage in which the log can be changed.
-enum Target {
-    Database(Database),
-    Journal(Box<JournalBackend>),
-    ReadOnly,
-}
-
-impl<R: AsyncRuntime> StoppedStorage<R> {
-    /// Returns `None` if there is no log of a cluster. Changes nothing on disk unless `writable`.
-    fn open(disk: &dyn Disk, writable: bool) -> Result<Option<Self>, StoreError> {
-        let opened = match stopped_journal(disk)? {
-            Some(directory) => Some(Self::open_journal(disk, directory, writable)?),
-            None => Self::open_database(disk, writable)?,
-        };
-        Ok(opened.filter(|opened| !opened.identity.cluster_id.is_empty()))
-    }
-
-    fn open_journal(
-        disk: &dyn Disk,
-        directory: Box<dyn Storage>,
-        writable: bool,
-    ) -> Result<Self, StoreError> {
-        let path = directory.path("");
-        let (header, tail, target) = if writable {
-            let journal = Journal::open(directory, disk.segment_bytes())?;
-            let (header, tail) = journal::load::<R>(&journal.reader(), &path)?;
-            let target = Target::Journal(Box::new(JournalBackend::new(journal, header.clone())));
-            (header, tail, target)
-        } else {
-            let (header, tail) = journal::load::<R>(&Reader::open(directory)?, &path)?;
-            (header, tail, Target::ReadOnly)
-        };
-        Ok(Self {
-            identity: header.identity,
-            tail,
-            target,
-        })
-    }
-
-    fn open_database(disk: &dyn Disk, writable: bool) -> Result<Option<Self>, StoreError> {
-        let path = disk.name(DatabaseKind::Log);
-        let database = if writable && disk.exists(DatabaseKind::Log)? {
-            Some(open_database(disk, DatabaseKind::Log, CACHE_BYTES)?)
-        } else {
-            open_database_read_only(disk, DatabaseKind::Log, CACHE_BYTES)?
-        };
-        let Some(database) = database else { return Ok(None) };
-        let identity = Identity::load(&database, &path)?.filter(|identity| !identity.cluster_id.is_empty());
-        let Some(identity) = identity else {
-            refuse_half_an_import(&database, &path)?;
-            return Ok(None);
-        };
-        Ok(Some(Self {
-            identity,
-            tail: load::<R>(&database)?,
-            target: Target::Database(database),
-        }))
-    }
 }
 
 /// The beginning of a cluster of one on data that is there: all of it is written in one durable commit.
@@ -197,62 +123,11 @@ pub(crate) struct NewCluster<R: AsyncRuntime> {
 }
 
 impl<R: AsyncRuntime> NewCluster<R> {
-    /// Writes it into a log database.
+    /// Writes it into a journal.
     ///
     /// # Errors
-    /// The reason why it cannot be written. Nothing is changed then.
-    pub(crate) fn write(self, database: &Database, peer: &Peer) -> Result<(), StoreError> {
-        let FirstWrites {
-            identity,
-            vote,
-            purged,
-            entry,
-        } = self.first_writes(peer)?;
-        let log_id = entry.log_id;
-        let mut transaction = database.begin_write().doing("begin writing the log")?;
-        transaction
-            .set_durability(Durability::Immediate)
-            .doing("ask for a durable commit")?;
-        {
-            let mut entries = transaction.open_table(ENTRIES).doing("open the log's entries")?;
-            let mut values = transaction.open_table(VALUES).doing("open the log's values")?;
-            let mut put = |key, bytes: Vec<u8>| {
-                values
-                    .insert(key, &*bytes)
-                    .map(drop)
-                    .doing("write the log's values")
-            };
-            put(FORMAT_KEY, encode_value(&FORMAT)?)?;
-            put(IDENTITY_KEY, encode_value(&identity)?)?;
-            put(VOTE_KEY, encode_vote::<R>(&vote)?)?;
-            put(COMMITTED_KEY, encode_value(&log_id_to_record(&log_id))?)?;
-            if let Some(purged) = &purged {
-                put(PURGED_KEY, encode_value(&log_id_to_record(purged))?)?;
-                entries.retain(|_, _| false).doing("empty the log")?;
-            }
-            entries
-                .insert(log_id.index, &*encode_entry::<R>(&entry)?)
-                .doing("append to the log")?;
-        }
-        transaction.commit().doing("commit the log")
-    }
-
-    /// Writes it into a journal.
-    fn write_to_journal(self, journal: &mut JournalBackend, peer: &Peer) -> Result<(), StoreError> {
-        let FirstWrites {
-            identity,
-            vote,
-            purged,
-            entry,
-        } = self.first_writes(peer)?;
-        let committed = Some(entry.log_id);
-        let mut changes = vec![Change::<R>::Identity(identity), Change::Vote(vote)];
-        changes.extend(purged.map(Change::Purge));
-        changes.push(Change::Append(vec![entry]));
-        journal.commit(&changes, committed)
-    }
-
-    fn first_writes(self, peer: &Peer) -> Result<FirstWrites<R>, StoreError> {
+    /// The reason why it cannot be written.
+    pub(super) fn write(self, journal: &mut JournalWriter, peer: &Peer) -> Result<(), StoreError> {
         let Self {
             cluster_id,
             raft_id,
@@ -284,19 +159,9 @@ impl<R: AsyncRuntime> NewCluster<R> {
             log_id,
             payload: EntryPayload::Membership(membership),
         };
-        Ok(FirstWrites {
-            identity,
-            vote,
-            purged,
-            entry,
-        })
+        let mut changes = vec![Change::<R>::Identity(identity), Change::Vote(vote)];
+        changes.extend(purged.map(Change::Purge));
+        changes.push(Change::Append(vec![entry]));
+        journal.commit(&changes, Some(log_id))
     }
-}
-
-/// Content of the log with which a cluster of one begins.
-struct FirstWrites<R: AsyncRuntime> {
-    identity: Identity,
-    vote: Vote<R>,
-    purged: Option<LogId<R>>,
-    entry: Entry<R>,
 }

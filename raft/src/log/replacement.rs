@@ -5,45 +5,42 @@
 
 use openraft::type_config::AsyncRuntime;
 
-use super::database::CACHE_BYTES;
 use super::identity::Identity;
-use crate::disk::{DatabaseKind, Disk, JournalKind, open_database};
+use super::journal::{Header, JournalWriter};
+use crate::disk::{DatabaseKind, Disk, JournalKind};
 use crate::error::StoreError;
 
 /// Renames the data of a replica and creates an empty log that belongs to the cluster `cluster_id`.
 ///
-/// After a crash, the next start finds either the old data, a state without its log, or a new log with the old state. It
-/// handles the first two like any lost data, and the third with [`replace_state`].
+/// After a crash, the next start finds either the old data, or the new log with the old state. It handles the first like any
+/// lost data, and the second with [`replace_state`].
 ///
 /// # Errors
 /// The reason why the files cannot be replaced.
 pub(crate) fn replace_data<R: AsyncRuntime>(disk: &dyn Disk, cluster_id: &str) -> Result<(), StoreError> {
-    let has_journal = disk.journal(JournalKind::Log)?.is_some();
-    if has_journal {
-        // A database beside a journal is outdated.
-        disk.remove(DatabaseKind::Log)?;
-    } else {
-        replace(disk, DatabaseKind::Log, DatabaseKind::DamagedLog)?;
-    }
-    disk.sync_directory()?;
-    // The new log comes first: creating it fails on a full disk, and the journal may have the only record of the cluster id.
-    // A start ignores this database while the journal exists.
-    let database = open_database(disk, DatabaseKind::Log, CACHE_BYTES)?;
-    Identity {
+    // The new log comes first: creating it fails on a full disk, and the old one may have the only record of the cluster id.
+    // A start ignores it while the old log exists.
+    let identity = Identity {
         cluster_id: cluster_id.to_owned(),
         ..Identity::mint::<R>()
-    }
-    .create(&database)?;
-    drop(database);
-    if has_journal {
+    };
+    disk.remove_journal(JournalKind::Replacement)?;
+    JournalWriter::create::<R>(disk, Header::new(identity))?.publish(disk, JournalKind::Replacement)?;
+    if disk.journal(JournalKind::Log)?.is_none() {
+        replace(disk, DatabaseKind::Log, DatabaseKind::DamagedLog)?;
+    } else {
+        // A database beside a journal is outdated, and must not take its place.
+        disk.remove(DatabaseKind::Log)?;
         disk.sync_directory()?;
         if disk.journal(JournalKind::Damaged)?.is_some() {
             disk.remove_journal(JournalKind::Log)?;
         } else {
             disk.rename_journal(JournalKind::Log, JournalKind::Damaged)?;
         }
-        disk.sync_directory()?;
     }
+    disk.sync_directory()?;
+    disk.rename_journal(JournalKind::Replacement, JournalKind::Log)?;
+    disk.sync_directory()?;
     replace_state(disk)
 }
 

@@ -1,7 +1,7 @@
 //! What the log's users and its writer share.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::channel::oneshot;
 use openraft::type_config::AsyncRuntime;
@@ -20,8 +20,6 @@ pub(super) struct Shared<R: AsyncRuntime> {
     closing: Mutex<Closing>,
     /// Bytes appended since the last query.
     growth_bytes: AtomicU64,
-    /// The writer should move the log to its final storage.
-    must_migrate: AtomicBool,
     /// An entry that cannot be read.
     damaged_index: Mutex<Option<u64>>,
 }
@@ -42,7 +40,6 @@ impl<R: AsyncRuntime> Shared<R> {
             failed: Mutex::new(None),
             closing: Mutex::default(),
             growth_bytes: AtomicU64::new(0),
-            must_migrate: AtomicBool::new(false),
             damaged_index: Mutex::default(),
         }
     }
@@ -53,15 +50,6 @@ impl<R: AsyncRuntime> Shared<R> {
 
     pub(super) fn tail_mut(&self) -> RwLockWriteGuard<'_, Tail<R>> {
         self.tail.write()
-    }
-
-    /// Asks the writer to move the log to its final storage. Returns true the first time.
-    pub(super) fn request_migration(&self) -> bool {
-        !self.must_migrate.swap(true, Ordering::Relaxed)
-    }
-
-    pub(super) fn must_migrate(&self) -> bool {
-        self.must_migrate.load(Ordering::Relaxed)
     }
 
     /// Index of an entry that cannot be read and is not purged yet.
@@ -131,7 +119,7 @@ impl<R: AsyncRuntime> Shared<R> {
         Ok(())
     }
 
-    /// The writer has ended and given the database back.
+    /// The writer has ended and closed the journal.
     pub(super) fn closed(&self) {
         let mut closing = self.closing();
         closing.is_closed = true;

@@ -9,9 +9,9 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::AsyncRuntime;
 use parking_lot::RwLock;
 
-use super::backend::{CurrentEntries, OpenedLog};
 use super::identity::Identity;
-use super::open::open_log;
+use super::journal::StoredEntries;
+use super::open::{OpenedLog, open_log};
 use super::reader::LogReader;
 use super::record::log_id_from_record;
 use super::shared::Shared;
@@ -19,7 +19,7 @@ use super::tail::size_of;
 use super::write::{Change, Waiting};
 use super::writer::{Writer, report_progress};
 use super::{Entry, LogId, Vote};
-use crate::disk::{DatabaseKind, Disk};
+use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::meter::Meter;
 use crate::state::LogIdRecord;
@@ -30,7 +30,7 @@ use crate::workers::Workers;
 /// The log of one replica.
 pub(crate) struct LogStore<R: AsyncRuntime> {
     shared: Arc<Shared<R>>,
-    stored: CurrentEntries<R>,
+    stored: StoredEntries,
     identity: Arc<RwLock<Arc<Identity>>>,
     meter: Meter,
 }
@@ -58,28 +58,17 @@ impl<R: AsyncRuntime> LogStore<R> {
     /// # Errors
     /// The reason why it cannot be opened.
     pub(crate) fn open(disk: &dyn Disk, workers: &dyn Workers, meter: Meter) -> Result<Self, StoreError> {
-        let OpenedLog {
-            identity,
-            tail,
-            backend,
-            migration,
-        } = open_log::<R>(disk)?;
+        let OpenedLog { journal, tail } = open_log::<R>(disk)?;
+        let identity = journal.header().identity.clone();
         let last = tail.last.map(|last| last.index);
-        let stored = CurrentEntries::new(&*backend);
+        let stored = journal.entries();
         let shared = Arc::new(Shared::new(tail));
-        let writer = Writer::new(
-            backend,
-            migration,
-            stored.clone(),
-            Arc::clone(&shared),
-            last,
-            meter.clone(),
-        );
+        let writer = Writer::new(journal, stored.clone(), Arc::clone(&shared), last, meter.clone());
         workers
             .start("raft-log", Box::pin(writer.run()))
             .map_err(|source| StoreError::File {
                 doing: "start the writer of",
-                path: disk.name(DatabaseKind::Log),
+                path: disk.log_name(),
                 source,
             })?;
         Ok(Self {
@@ -93,15 +82,6 @@ impl<R: AsyncRuntime> LogStore<R> {
     /// Clock and observer of this replica.
     pub(crate) const fn meter(&self) -> &Meter {
         &self.meter
-    }
-
-    /// Moves the log from its database to a journal. Returns immediately; the writer does it between its commits. Does
-    /// nothing if the log is in a journal already.
-    pub(crate) fn move_to_journal(&self) {
-        if self.shared.request_migration() {
-            // Wakes the writer. An error means that the log is closed.
-            let _ = self.shared.push(None, None);
-        }
     }
 
     /// Who this replica is.

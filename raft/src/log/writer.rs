@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::EntryPayload;
 use openraft::type_config::AsyncRuntime;
 
-use super::backend::{Backend, CurrentEntries, Migration};
+use super::journal::{JournalWriter, StoredEntries};
 use super::shared::Shared;
 use super::write::{Change, Write};
 use super::{Entry, LogId};
@@ -16,10 +16,8 @@ use crate::timeline::Timeline;
 
 /// Writes the log.
 pub(super) struct Writer<R: AsyncRuntime> {
-    backend: Box<dyn Backend<R>>,
-    /// `None` if the log is in its final storage, or cannot be moved there.
-    migration: Option<Box<dyn Migration<R>>>,
-    stored: CurrentEntries<R>,
+    journal: JournalWriter,
+    stored: StoredEntries,
     shared: Arc<Shared<R>>,
     /// Index of the last entry in the storage.
     last: Option<u64>,
@@ -31,16 +29,14 @@ pub(super) struct Writer<R: AsyncRuntime> {
 impl<R: AsyncRuntime> Writer<R> {
     /// Creates the writer of a log whose last entry has the index `last`.
     pub(super) fn new(
-        backend: Box<dyn Backend<R>>,
-        migration: Option<Box<dyn Migration<R>>>,
-        stored: CurrentEntries<R>,
+        journal: JournalWriter,
+        stored: StoredEntries,
         shared: Arc<Shared<R>>,
         last: Option<u64>,
         meter: Meter,
     ) -> Self {
         Self {
-            backend,
-            migration,
+            journal,
             stored,
             shared,
             last,
@@ -67,8 +63,11 @@ impl<R: AsyncRuntime> Writer<R> {
                 waiting.extend(write.waiting);
             }
             // A caller that only waits for earlier writes needs no commit.
-            let is_idle = changes.is_empty() && !self.backend.is_purging();
-            let done = if is_idle { Ok(()) } else { self.commit(&changes) };
+            let done = if changes.is_empty() {
+                Ok(())
+            } else {
+                self.commit(&changes)
+            };
             let failure = done.err().map(|error| self.fail(&error));
             if failure.is_none() {
                 self.shared.tail_mut().now_durable(self.last, self.truncations);
@@ -76,11 +75,6 @@ impl<R: AsyncRuntime> Writer<R> {
             waiting
                 .into_iter()
                 .for_each(|waiting| waiting.tell(failure.as_deref()));
-            if self.shared.failure().is_none()
-                && let Err(error) = self.migrate()
-            {
-                self.fail(&error);
-            }
             if let Some(reason) = self.shared.failure() {
                 // Nothing can be written after a failed write: later entries would leave a gap.
                 refuse_the_rest(&shared, &reason).await;
@@ -88,29 +82,21 @@ impl<R: AsyncRuntime> Writer<R> {
             }
         }
         let committed = self.committed();
-        let Self {
-            backend,
-            migration,
-            stored,
-            shared,
-            ..
-        } = self;
         // They keep the files open.
-        drop(migration);
-        stored.close();
-        if let Err(error) = backend.close(committed) {
+        self.stored.close();
+        if let Err(error) = self.journal.close::<R>(committed) {
             tracing::warn!(%error, "Cannot save the committed index; the leader will send it again");
         }
         shared.closed();
     }
 
-    /// Waits for writes, unless the writer has other work. Returns `None` when the log is closed.
+    /// Waits for writes. Returns `None` when the log is closed.
     async fn next_writes(&mut self) -> Option<Vec<Write<R>>> {
         let writes = self.shared.queue.take_all(false).await?;
-        if !writes.is_empty() || self.backend.is_purging() || self.is_migrating() {
+        if !writes.is_empty() {
             return Some(writes);
         }
-        if let Err(error) = self.backend.pause() {
+        if let Err(error) = self.journal.pause() {
             self.fail(&error);
             return Some(writes);
         }
@@ -125,35 +111,10 @@ impl<R: AsyncRuntime> Writer<R> {
         reason
     }
 
-    fn is_migrating(&self) -> bool {
-        self.migration.is_some() && self.shared.must_migrate()
-    }
-
-    /// Continues to move the log to its final storage, if requested.
-    fn migrate(&mut self) -> Result<(), StoreError> {
-        if !self.shared.must_migrate() {
-            return Ok(());
-        }
-        let Some(mut migration) = self.migration.take() else {
-            return Ok(());
-        };
-        match migration.copy_step() {
-            Ok(false) => self.migration = Some(migration),
-            Ok(true) => {
-                self.backend = migration.finish()?;
-                self.stored.replace(&*self.backend);
-            }
-            Err(error) => {
-                tracing::warn!(%error, "Cannot move the Raft log to a journal; the next start tries again");
-            }
-        }
-        Ok(())
-    }
-
     fn commit(&mut self, changes: &[Change<R>]) -> Result<(), StoreError> {
         changes.iter().for_each(|change| self.count(change));
         let start = self.meter.now();
-        self.backend.commit(changes, self.committed())?;
+        self.journal.commit(changes, self.committed())?;
         self.meter.observer().log_synced(self.meter.since(start));
         for change in changes {
             if let Change::Append(entries) = change {
@@ -221,12 +182,10 @@ mod tests {
     use openraft::{EntryPayload, LogId, TokioRuntime};
     use zephyrfs_journal::Reader;
 
-    use super::super::database::{DatabaseBackend, load};
-    use super::super::journal::{self, open_journal};
-    use super::super::tail::Tail;
-    use super::super::{Entry, Identity, prepare_journal};
-    use super::{Backend, Change, CurrentEntries, Shared, Writer};
-    use crate::disk::{DatabaseKind, Disk, JournalKind, Memory, open_database};
+    use super::super::open::{OpenedLog, open_log};
+    use super::super::{Entry, journal};
+    use super::{Change, Shared, Writer};
+    use crate::disk::{Disk, JournalKind, Memory};
     use crate::meter::Meter;
     use crate::types::LeaderTerm;
 
@@ -248,34 +207,21 @@ mod tests {
 
     #[test]
     fn what_is_committed_behind_a_truncation_that_still_waits_is_not_saved() {
-        let database = open_database(&Memory::default(), DatabaseKind::Log, 1 << 20).unwrap();
-        Identity::load_or_mint::<Runtime>(&database, "log").unwrap();
-        let database = Arc::new(database);
-        let backend = DatabaseBackend::new(Arc::clone(&database), None);
-        check_committed(Box::new(backend), || load::<Runtime>(&database).unwrap());
-
         let disk = Memory::default();
-        prepare_journal::<Runtime>(&disk);
-        let backend = open_journal::<Runtime>(&disk).unwrap().unwrap().backend;
-        check_committed(backend, || {
-            let reader = Reader::open(disk.journal(JournalKind::Log).unwrap().unwrap()).unwrap();
-            journal::load::<Runtime>(&reader, "log").unwrap().1
-        });
-    }
-
-    /// `load` reads the storage of an empty log.
-    fn check_committed(backend: Box<dyn Backend<Runtime>>, load: impl Fn() -> Tail<Runtime>) {
-        let stored = CurrentEntries::new(&*backend);
-        let shared = Arc::new(Shared::new(load()));
+        let OpenedLog { journal, tail } = open_log::<Runtime>(&disk).unwrap();
+        let stored = journal.entries();
+        let shared = Arc::new(Shared::new(tail));
         let mut writer = Writer::new(
-            backend,
-            None,
+            journal,
             stored,
             Arc::clone(&shared),
             None,
             Meter::off::<Runtime>(),
         );
-        let saved = || load().committed;
+        let saved = || {
+            let reader = Reader::open(disk.journal(JournalKind::Log).unwrap().unwrap()).unwrap();
+            journal::load::<Runtime>(&reader, "log").unwrap().1.committed
+        };
 
         let lost: Vec<_> = (1..=10).map(|index| blank(1, index)).collect();
         lost.iter()

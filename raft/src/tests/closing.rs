@@ -12,7 +12,6 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::units::Timestamp;
 
 use super::support::{disk, file, node};
-use crate::disk::{DatabaseKind, Disk as _, Memory};
 use crate::log::LogStore;
 use crate::machine::{Machine, NoLog, open_state};
 use crate::meter::Meter;
@@ -81,10 +80,8 @@ async fn log_is_closed_cleanly_while_a_reader_remains() {
 
     second.close().await;
 
-    redb::Builder::new()
-        .set_repair_callback(redb::RepairSession::abort)
-        .open(disk.name(DatabaseKind::Log))
-        .expect("the database is neither locked nor in need of repair");
+    // The journal is not locked any more.
+    open().close().await;
     let error = reader.try_get_log_entries(..).await.unwrap_err();
     assert!(error.to_string().contains("the log is closed"), "{error}");
     assert_eq!(second.damaged_index(), None);

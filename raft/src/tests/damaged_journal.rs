@@ -2,9 +2,10 @@
 
 use std::path::Path;
 
+use tempfile::TempDir;
 use zephyrfs_core::engine::Engine;
 
-use super::support::{TIMEOUT, content, disk, new_directory, node, release, start, try_start, write_files};
+use super::support::{TIMEOUT, content, disk, node, release, start, try_start, write_files};
 
 const SEGMENT: &str = "coordinator.journal/0000000001.segment";
 
@@ -21,7 +22,7 @@ async fn assert_refused(directory: &Path, file: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_with_damaged_log_does_not_start() {
-    let directory = new_directory(true);
+    let directory = TempDir::new().unwrap();
     let engine = start(disk(directory.path())).await;
     for number in 0..20 {
         let node = node(&format!("n{number}"));

@@ -222,7 +222,7 @@ async fn replica_stops_if_its_directory_is_deleted_or_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn log_that_was_replaced_while_running_is_refused_if_it_lacks_the_last_write() {
-    let directory = super::support::new_directory(true);
+    let directory = TempDir::new().unwrap();
     let (journal, aside) = (
         directory.path().join("coordinator.journal"),
         TempDir::new().unwrap(),
@@ -271,7 +271,7 @@ async fn log_that_was_replaced_while_running_is_refused_if_it_lacks_the_last_wri
 
 #[tokio::test(flavor = "multi_thread")]
 async fn older_copy_over_the_state_takes_no_commit_and_is_completed_from_the_log() {
-    let directory = super::support::new_directory(true);
+    let directory = TempDir::new().unwrap();
     let state = directory.path().join(STATE);
     // A periodic commit during one of the copies would tear it.
     let engine =
@@ -299,7 +299,7 @@ async fn older_copy_over_the_state_takes_no_commit_and_is_completed_from_the_log
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_stops_if_its_log_is_truncated_and_its_state_can_be_saved() {
-    let directory = super::support::new_directory(true);
+    let directory = TempDir::new().unwrap();
     let engine = start(disk(directory.path())).await;
     engine.execute(node("n"), TIMEOUT).await.unwrap();
     engine.stop().await.unwrap();
@@ -328,6 +328,6 @@ async fn log_beside_a_wrong_state_can_be_read_to_find_its_cluster() {
         matches!(error, StartError::Store(StoreError::Mismatched { .. })),
         "{error}"
     );
-    let log = crate::log::StoppedLog::<openraft::TokioRuntime>::open(&disk(directory.path()));
+    let log = crate::log::StoppedLog::open(&disk(directory.path()));
     assert!(!log.unwrap().unwrap().cluster_id().is_empty());
 }

@@ -229,12 +229,7 @@ async fn state_without_its_log_does_not_start() {
     engine.execute(node("n1"), TIMEOUT).await.unwrap();
     engine.stop().await.unwrap();
     release(engine, directory.path()).await;
-    let (database, journal) = ("coordinator.log.db", "coordinator.journal");
-    // The log may have moved to the journal already.
-    let removed = std::fs::remove_dir_all(directory.path().join(journal));
-    removed
-        .or_else(|_| std::fs::remove_file(directory.path().join(database)))
-        .unwrap();
+    std::fs::remove_dir_all(directory.path().join("coordinator.journal")).unwrap();
 
     let error = super::support::try_start(Files::new(path).unwrap())
         .await

@@ -17,10 +17,10 @@ use zephyrfs_testkit::conformance::sequences;
 use zephyrfs_testkit::dumps::dumped_rows;
 
 use super::support::{
-    TIMEOUT, TestEngine, content, disk, file, new_directory, node, options, proposal, release, start,
-    start_with, timing, try_start, write_files,
+    TIMEOUT, TestEngine, content, disk, file, node, options, proposal, release, start, start_with, timing,
+    try_start, write_files,
 };
-use crate::disk::{DatabaseKind, Disk, Memory};
+use crate::disk::{DatabaseKind, Disk, JournalKind, Memory};
 use crate::error::StoreError;
 use crate::exchange::{Imported, Importer, StoppedReplica};
 use crate::recover_files;
@@ -74,13 +74,7 @@ async fn start_with_rows(directory: &Path) -> TestEngine {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn export_contains_the_whole_log_and_changes_nothing() {
-    for in_journal in [false, true] {
-        export_whole_log(in_journal).await;
-    }
-}
-
-async fn export_whole_log(in_journal: bool) {
-    let directory = new_directory(in_journal);
+    let directory = TempDir::new().unwrap();
     let engine = start_with_rows(directory.path()).await;
     let running = StoppedReplica::open(&disk(directory.path())).err().unwrap();
     assert!(matches!(running, StoreError::Locked { .. }), "{running}");
@@ -245,7 +239,7 @@ async fn incomplete_rows_are_rejected_and_deleted() {
     engine.stop().await.unwrap();
     assert_eq!(
         names(),
-        ["coordinator.checksums", "coordinator.db", "coordinator.log.db"]
+        ["coordinator.checksums", "coordinator.db", "coordinator.journal"]
     );
 }
 
@@ -326,7 +320,8 @@ async fn import_locks_the_data_directory() {
 
 #[test]
 fn import_into_a_directory_with_a_journal_is_rejected() {
-    let directory = new_directory(true);
+    let directory = TempDir::new().unwrap();
+    disk(directory.path()).create_journal(JournalKind::Log).unwrap();
     let before = content(directory.path());
     let refused = Importer::begin(disk(directory.path())).err().unwrap();
     assert!(matches!(refused, StoreError::NotEmpty { .. }), "{refused}");

@@ -17,7 +17,7 @@ use super::process::ProcessRuntime;
 use super::simulated_disk::SimulatedDisk;
 use super::support::{options, timing};
 use crate::engine::RaftEngine;
-use crate::log::{LogStore, prepare_journal};
+use crate::log::LogStore;
 use crate::machine::{Machine, SnapshotView, StateStore, open_state};
 use crate::meter::Meter;
 use crate::types::{LeaderTerm, RaftTypes};
@@ -125,13 +125,6 @@ async fn with_truncated_log(disk: &SimulatedDisk) -> (Replica, HeldLogWriter) {
     (replica, writer)
 }
 
-/// Returns a disk whose log is in a database, and one whose log is in a journal.
-fn disks() -> [SimulatedDisk; 2] {
-    let disks = [SimulatedDisk::default(), SimulatedDisk::default()];
-    prepare_journal::<ProcessRuntime>(&disks[1]);
-    disks
-}
-
 /// Starts an engine on the disk and returns the applied index.
 async fn restart(disk: SimulatedDisk) -> Result<u64, String> {
     let options = crate::engine::Options {
@@ -150,13 +143,12 @@ async fn restart(disk: SimulatedDisk) -> Result<u64, String> {
 fn state_on_disk_never_contradicts_the_log() {
     for seed in 0..20 {
         SimRuntime::with_seed(seed).block_on(async {
-            for disk in disks() {
-                let (replica, _held) = with_applied_entries_of_new_leader(&disk).await;
-                replica.store.flush_soon();
-                SimRuntime::sleep(Duration::from_secs(1)).await;
-                let restarted = restart(disk.cut_power(seed)).await;
-                assert_eq!(restarted, Ok(5), "seed {seed}");
-            }
+            let disk = SimulatedDisk::default();
+            let (replica, _held) = with_applied_entries_of_new_leader(&disk).await;
+            replica.store.flush_soon();
+            SimRuntime::sleep(Duration::from_secs(1)).await;
+            let restarted = restart(disk.cut_power(seed)).await;
+            assert_eq!(restarted, Ok(5), "seed {seed}");
         });
     }
 }
@@ -165,26 +157,25 @@ fn state_on_disk_never_contradicts_the_log() {
 fn snapshot_on_disk_never_contradicts_the_log() {
     for seed in 0..10 {
         SimRuntime::with_seed(seed).block_on(async {
-            for disk in disks() {
-                let (mut replica, _held) = with_truncated_log(&disk).await;
-                let writer = HeldLogWriter::default();
-                let mut sender = Replica::open(&SimulatedDisk::default(), &writer);
-                writer.release();
-                sender.append([blanks(1, 0..=5), blanks(2, 6..=8)].concat()).await;
-                sender.apply(0..=8).await;
-                sender.store.flush().await.unwrap();
-                let snapshot = SnapshotView::last::<ProcessRuntime>(&sender.store).unwrap();
-                assert_eq!(snapshot.meta.last_log_id, Some(log_id(2, 8)));
-                drop(SimRuntime::spawn(async move {
-                    replica
-                        .machine
-                        .install_snapshot(&snapshot.meta, snapshot.snapshot)
-                        .await
-                }));
-                SimRuntime::sleep(Duration::from_secs(1)).await;
-                let restarted = restart(disk.cut_power(seed)).await;
-                assert_eq!(restarted, Ok(5), "seed {seed}");
-            }
+            let disk = SimulatedDisk::default();
+            let (mut replica, _held) = with_truncated_log(&disk).await;
+            let writer = HeldLogWriter::default();
+            let mut sender = Replica::open(&SimulatedDisk::default(), &writer);
+            writer.release();
+            sender.append([blanks(1, 0..=5), blanks(2, 6..=8)].concat()).await;
+            sender.apply(0..=8).await;
+            sender.store.flush().await.unwrap();
+            let snapshot = SnapshotView::last::<ProcessRuntime>(&sender.store).unwrap();
+            assert_eq!(snapshot.meta.last_log_id, Some(log_id(2, 8)));
+            drop(SimRuntime::spawn(async move {
+                replica
+                    .machine
+                    .install_snapshot(&snapshot.meta, snapshot.snapshot)
+                    .await
+            }));
+            SimRuntime::sleep(Duration::from_secs(1)).await;
+            let restarted = restart(disk.cut_power(seed)).await;
+            assert_eq!(restarted, Ok(5), "seed {seed}");
         });
     }
 }
@@ -192,16 +183,15 @@ fn snapshot_on_disk_never_contradicts_the_log() {
 #[test]
 fn state_is_written_after_the_log() {
     SimRuntime::with_seed(1).block_on(async {
-        for disk in disks() {
-            let (replica, writer) = with_applied_entries_of_new_leader(&disk).await;
-            let flush = SimRuntime::spawn({
-                let store = Arc::clone(&replica.store);
-                async move { store.flush().await.unwrap() }
-            });
-            SimRuntime::sleep(Duration::from_secs(1)).await;
-            writer.release();
-            flush.await.unwrap();
-            assert_eq!(restart(disk.cut_power(1)).await, Ok(8));
-        }
+        let disk = SimulatedDisk::default();
+        let (replica, writer) = with_applied_entries_of_new_leader(&disk).await;
+        let flush = SimRuntime::spawn({
+            let store = Arc::clone(&replica.store);
+            async move { store.flush().await.unwrap() }
+        });
+        SimRuntime::sleep(Duration::from_secs(1)).await;
+        writer.release();
+        flush.await.unwrap();
+        assert_eq!(restart(disk.cut_power(1)).await, Ok(8));
     });
 }

@@ -9,7 +9,7 @@ mod engine;
 mod events;
 mod exchange;
 mod leader_change;
-mod log_migration;
+mod log_conversion;
 mod node_index;
 mod panics;
 mod process;

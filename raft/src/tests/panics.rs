@@ -2,12 +2,11 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::TokioRuntime;
 use redb::StorageBackend;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::Engine;
 use zephyrfs_journal::Storage;
 
@@ -15,20 +14,19 @@ use super::support::{TIMEOUT, node, options, timing};
 use crate::disk::{Backend, DatabaseKind, Disk, JournalKind, Memory};
 use crate::engine::{Options, RaftEngine};
 use crate::error::StoreError;
+use crate::meter::Observer;
 
-/// A disk in memory. Syncs of one database panic once it is marked as faulty.
+/// A disk in memory. Syncs of its databases panic once it is marked as faulty.
 #[derive(Clone, Default)]
 struct FaultyDisk {
     memory: Memory,
-    /// 0: none; 1: the log; 2: the state and the databases that can replace it.
-    faulty: Arc<AtomicU8>,
+    faulty: Arc<AtomicBool>,
 }
 
 #[derive(Debug)]
 struct FaultyBackend {
     memory: Backend,
-    faulty: Arc<AtomicU8>,
-    database: u8,
+    faulty: Arc<AtomicBool>,
 }
 
 impl Disk for FaultyDisk {
@@ -40,10 +38,6 @@ impl Disk for FaultyDisk {
         Ok(Backend::new(FaultyBackend {
             memory: self.memory.open(kind)?,
             faulty: Arc::clone(&self.faulty),
-            database: match kind {
-                DatabaseKind::Log => 1,
-                _ => 2,
-            },
         }))
     }
 
@@ -102,11 +96,7 @@ impl StorageBackend for FaultyBackend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        assert_ne!(
-            self.faulty.load(Ordering::Relaxed),
-            self.database,
-            "simulated storage failure"
-        );
+        assert!(!self.faulty.load(Ordering::Relaxed), "simulated storage failure");
         self.memory.sync_data()
     }
 
@@ -115,22 +105,42 @@ impl StorageBackend for FaultyBackend {
     }
 }
 
+/// Panics in the writer of the log, before it confirms a commit, once it is marked as faulty.
+#[derive(Default)]
+struct FaultyObserver(Arc<AtomicBool>);
+
+impl Observer for FaultyObserver {
+    fn log_synced(&self, _took: Duration) {
+        assert!(!self.0.load(Ordering::Relaxed), "simulated failure");
+    }
+    fn replicated(&self, _member: &str, _took: Duration) {}
+    fn committed(&self, _took: Duration) {}
+    fn applied(&self, _took: Duration) {}
+    fn state_committed(&self, _took: Duration) {}
+    fn election_timeout(&self, _timeout: Duration) {}
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn writer_panic_is_reported_and_ends_acknowledgements() {
-    for faulty in [1, 2] {
+    for faulty in ["log", "state"] {
         let disk = FaultyDisk::default();
-        // The log stays in its database at this version, so this disk can make it fail.
+        let observer = FaultyObserver::default();
+        let fault = Arc::clone(if faulty == "log" {
+            &observer.0
+        } else {
+            &disk.faulty
+        });
         let options = Options {
-            newest_version: Version(2),
+            observer: Arc::new(observer),
             ..options(disk.clone(), timing())
         };
         let engine = RaftEngine::<TokioRuntime>::start(options).await.unwrap();
         engine.recovered().await.unwrap();
         engine.execute(node("n1"), TIMEOUT).await.unwrap();
-        disk.faulty.store(faulty, Ordering::Relaxed);
+        fault.store(true, Ordering::Relaxed);
         let write = engine.execute(node("n2"), TIMEOUT);
         let result = tokio::time::timeout(Duration::from_secs(2), write).await;
-        if faulty == 1 {
+        if faulty == "log" {
             assert!(
                 !matches!(result, Ok(Ok(_))),
                 "acknowledged without a log: {result:?}"
@@ -142,7 +152,10 @@ async fn writer_panic_is_reported_and_ends_acknowledgements() {
             }
         };
         let reported = tokio::time::timeout(Duration::from_secs(30), reported).await;
-        assert!(reported.is_ok(), "the panic of writer {faulty} was not reported");
+        assert!(
+            reported.is_ok(),
+            "the panic of the {faulty} writer was not reported"
+        );
         assert!(
             engine.failure().unwrap().contains("panic"),
             "{:?}",

@@ -9,7 +9,7 @@ use openraft_rt_sim::SimRuntime;
 use super::process::ProcessRuntime;
 use super::simulated_disk::SimulatedDisk;
 use crate::disk::Memory;
-use crate::log::{LogStore, prepare_journal};
+use crate::log::LogStore;
 use crate::meter::Meter;
 use crate::state::LogIdRecord;
 use crate::types::LeaderTerm;
@@ -24,16 +24,8 @@ fn log_id(index: u64) -> LogId<LeaderTerm> {
 
 #[test]
 fn batch_is_empty_if_its_first_entry_is_purged() {
-    check_batches(false);
-    check_batches(true);
-}
-
-fn check_batches(in_journal: bool) {
     SimRuntime::with_seed(1).block_on(async {
         let disk = Memory::default();
-        if in_journal {
-            prepare_journal::<ProcessRuntime>(&disk);
-        }
         let mut log = LogStore::<ProcessRuntime>::open(
             &disk,
             &Tasks::<ProcessRuntime>::default(),
@@ -63,7 +55,6 @@ fn check_batches(in_journal: bool) {
 fn damage_is_found_in_all_segments() {
     SimRuntime::with_seed(1).block_on(async {
         let disk = SimulatedDisk::default();
-        prepare_journal::<ProcessRuntime>(&disk);
         let open = |disk| {
             LogStore::<ProcessRuntime>::open(
                 disk,

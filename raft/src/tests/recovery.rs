@@ -7,11 +7,11 @@ use tempfile::TempDir;
 use zephyrfs_core::engine::Engine;
 
 use super::support::{
-    TIMEOUT, TestEngine, content, disk, new_directory, node, options, release, start, start_with, timing,
-    write_files,
+    TIMEOUT, TestEngine, content, disk, node, options, release, start, start_with, timing, write_files,
 };
-use crate::disk::{DatabaseKind, Disk, open_database};
+use crate::disk::{DatabaseKind, Disk};
 use crate::error::StoreError;
+use crate::log::move_to_database;
 use crate::{StoppedReplica, recover_files};
 
 fn recover(directory: &Path, accept_data_loss: bool) -> Result<u64, StoreError> {
@@ -31,12 +31,6 @@ async fn fill(engine: &TestEngine, nodes: u32) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn inspection_changes_nothing() {
-    for in_journal in [false, true] {
-        inspect_and_recover(in_journal).await;
-    }
-}
-
-async fn inspect_and_recover(in_journal: bool) {
     let empty = TempDir::new().unwrap();
     let refused = recover(empty.path(), false).unwrap_err();
     assert!(
@@ -45,7 +39,7 @@ async fn inspect_and_recover(in_journal: bool) {
     );
     assert_eq!(content(empty.path()), BTreeMap::new());
 
-    let directory = new_directory(in_journal);
+    let directory = TempDir::new().unwrap();
     let engine = start(disk(directory.path())).await;
     fill(&engine, 10).await;
     // Wait until the state is on disk, after which nothing is written.
@@ -78,13 +72,7 @@ async fn inspect_and_recover(in_journal: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn purged_log_without_its_state_is_rejected() {
-    for in_journal in [false, true] {
-        reject_purged_log_without_state(in_journal).await;
-    }
-}
-
-async fn reject_purged_log_without_state(in_journal: bool) {
-    let directory = new_directory(in_journal);
+    let directory = TempDir::new().unwrap();
     let engine = start_with(disk(directory.path()), |timing| timing.snapshot_every = 50).await;
     fill(&engine, 400).await;
     assert!(engine.log.is_purged());
@@ -112,17 +100,25 @@ async fn reject_purged_log_without_state(in_journal: bool) {
     );
 }
 
-#[test]
-fn tools_leave_the_journal_alone_while_a_replica_moves_its_log() {
-    let directory = new_directory(true);
+#[tokio::test(flavor = "multi_thread")]
+async fn tools_read_an_old_log_in_place_and_only_a_recovery_converts_it() {
+    let directory = TempDir::new().unwrap();
     let disk = disk(directory.path());
-    // The journal has its final name, and the replica is about to open it.
-    let _previous_log = open_database(&disk, DatabaseKind::Log, 1 << 20).unwrap();
-    for refused in [
-        recover(directory.path(), false).err(),
-        recover(directory.path(), true).err(),
-        StoppedReplica::open(&disk).err(),
-    ] {
-        assert!(matches!(refused, Some(StoreError::Locked { .. })), "{refused:?}");
-    }
+    let engine = start(disk.clone()).await;
+    fill(&engine, 10).await;
+    engine.stop().await.unwrap();
+    release(engine, directory.path()).await;
+    move_to_database(&disk);
+    std::fs::remove_file(disk.name(DatabaseKind::State)).unwrap();
+
+    let before = content(directory.path());
+    assert_eq!(StoppedReplica::open(&disk).unwrap().totals().nodes(), 10);
+    let last = recover(directory.path(), false).unwrap();
+    assert!(content(directory.path()) == before, "a tool changed a file");
+
+    assert_eq!(recover(directory.path(), true).unwrap(), last);
+    assert!(!disk.exists(DatabaseKind::Log).unwrap());
+    let engine = start(disk).await;
+    assert_eq!(engine.totals().value.nodes(), 10);
+    engine.stop().await.unwrap();
 }

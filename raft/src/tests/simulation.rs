@@ -15,7 +15,6 @@ use super::simulated_disk::SimulatedDisk;
 use super::support::{TIMEOUT, file, node, options, timing};
 use crate::disk::Disk;
 use crate::engine::{Clock, Options, RaftEngine};
-use crate::log::prepare_journal;
 use crate::workers::Tasks;
 
 type SimEngine = Arc<RaftEngine<ProcessRuntime>>;
@@ -40,20 +39,11 @@ async fn register_nodes(engine: &SimEngine) {
     }
 }
 
-/// Returns a disk for a new replica, whose log is in a journal or in a database.
-fn new_disk(in_journal: bool) -> SimulatedDisk {
-    let disk = SimulatedDisk::default();
-    if in_journal {
-        prepare_journal::<ProcessRuntime>(&disk);
-    }
-    disk
-}
-
 /// Runs a short history and returns a summary of its result.
-fn run_history(seed: u64, in_journal: bool) -> String {
+fn run_history(seed: u64) -> String {
     let mut runtime = SimRuntime::with_seed(seed);
     runtime.block_on(async {
-        let engine = start(new_disk(in_journal)).await;
+        let engine = start(SimulatedDisk::default()).await;
         register_nodes(&engine).await;
         for number in 0..60 {
             engine
@@ -82,32 +72,21 @@ fn run_history(seed: u64, in_journal: bool) -> String {
 
 #[test]
 fn same_seed_produces_same_history() {
-    for in_journal in [false, true] {
-        let run = |seed| run_history(seed, in_journal);
-        assert_eq!(run(7), run(7));
-        assert_ne!(run(7), run(8), "the raft id depends on the seed");
-    }
+    assert_eq!(run_history(7), run_history(7));
+    assert_ne!(run_history(7), run_history(8), "the raft id depends on the seed");
 }
 
 #[test]
 fn acknowledged_writes_survive_power_cuts() {
     for seed in 0..40 {
         let mut runtime = SimRuntime::with_seed(seed);
-        runtime.block_on(write_with_power_cuts(seed, false));
-    }
-}
-
-#[test]
-fn acknowledged_writes_in_journal_survive_power_cuts() {
-    for seed in 0..40 {
-        let mut runtime = SimRuntime::with_seed(seed);
-        runtime.block_on(write_with_power_cuts(seed, true));
+        runtime.block_on(write_with_power_cuts(seed));
     }
 }
 
 /// Runs a replica three times. Each run ends with a power cut at a time that depends on the seed.
-async fn write_with_power_cuts(seed: u64, in_journal: bool) {
-    let mut disk = new_disk(in_journal);
+async fn write_with_power_cuts(seed: u64) {
+    let mut disk = SimulatedDisk::default();
     let mut acknowledged: Vec<String> = Vec::new();
     for run in 0..3_u64 {
         let engine = start(disk.clone()).await;

@@ -7,7 +7,7 @@ use openraft::{StorageError, TokioRuntime};
 use tempfile::TempDir;
 
 use crate::disk::{Disk, Files, Memory};
-use crate::log::{LogStore, prepare_journal};
+use crate::log::LogStore;
 use crate::machine::{Machine, open_state};
 use crate::meter::Meter;
 use crate::types::RaftTypes;
@@ -16,17 +16,7 @@ use zephyrfs_core::encoding::Version;
 
 type Stores = (LogStore<TokioRuntime>, Machine<TokioRuntime>);
 
-/// Storage of the log.
-#[derive(Clone, Copy)]
-enum Log {
-    Database,
-    Journal,
-}
-
-fn open(disk: &dyn Disk, log: Log) -> Stores {
-    if let Log::Journal = log {
-        prepare_journal::<TokioRuntime>(disk);
-    }
+fn open(disk: &dyn Disk) -> Stores {
     let workers: Arc<dyn Workers> = Arc::new(Threads);
     let log = LogStore::open(disk, &*workers, Meter::off::<TokioRuntime>()).unwrap();
     let store = open_state(
@@ -41,19 +31,19 @@ fn open(disk: &dyn Disk, log: Log) -> Stores {
     (log, Machine::new(store, Arc::default(), raft_id, Version::NEWEST))
 }
 
-struct InMemory(Log);
+struct InMemory;
 
 impl StoreBuilder<RaftTypes<TokioRuntime>, LogStore<TokioRuntime>, Machine<TokioRuntime>> for InMemory {
     async fn build(
         &self,
     ) -> Result<((), LogStore<TokioRuntime>, Machine<TokioRuntime>), StorageError<RaftTypes<TokioRuntime>>>
     {
-        let (log, machine) = open(&Memory::default(), self.0);
+        let (log, machine) = open(&Memory::default());
         Ok(((), log, machine))
     }
 }
 
-struct OnDisk(Log);
+struct OnDisk;
 
 impl StoreBuilder<RaftTypes<TokioRuntime>, LogStore<TokioRuntime>, Machine<TokioRuntime>, TempDir>
     for OnDisk
@@ -63,30 +53,17 @@ impl StoreBuilder<RaftTypes<TokioRuntime>, LogStore<TokioRuntime>, Machine<Tokio
     ) -> Result<(TempDir, LogStore<TokioRuntime>, Machine<TokioRuntime>), StorageError<RaftTypes<TokioRuntime>>>
     {
         let directory = TempDir::new().unwrap();
-        let (log, machine) = open(
-            &Files::new(directory.path().join("coordinator.db")).unwrap(),
-            self.0,
-        );
+        let (log, machine) = open(&Files::new(directory.path().join("coordinator.db")).unwrap());
         Ok((directory, log, machine))
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_in_memory_conform() {
-    Suite::test_all(InMemory(Log::Database)).await.unwrap();
+    Suite::test_all(InMemory).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_on_disk_conform() {
-    Suite::test_all(OnDisk(Log::Database)).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn journal_in_memory_conforms() {
-    Suite::test_all(InMemory(Log::Journal)).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn journal_on_disk_conforms() {
-    Suite::test_all(OnDisk(Log::Journal)).await.unwrap();
+    Suite::test_all(OnDisk).await.unwrap();
 }

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::TokioRuntime;
-use tempfile::TempDir;
 use zephyrfs_core::Command;
 use zephyrfs_core::Proposal;
 use zephyrfs_core::command::{ChunkPlan, RegisterFile, RegisterNode};
@@ -19,7 +18,6 @@ use crate::disk::{Disk, Files};
 use crate::engine::{Clock, Formation, Options, RaftEngine, StartError, Timing};
 use crate::error::StoreError;
 use crate::exchange::StoppedReplica;
-use crate::log::prepare_journal;
 use crate::meter::NoopObserver;
 use crate::peers::NoTransport;
 use crate::types::Peer;
@@ -164,15 +162,6 @@ pub(super) fn deletion(id: &str) -> Proposal {
 
 pub(crate) fn disk(directory: &Path) -> Files {
     Files::new(directory.join("coordinator.db")).unwrap()
-}
-
-/// Returns a directory for a new replica, whose log is in a journal or in a database.
-pub(super) fn new_directory(in_journal: bool) -> TempDir {
-    let directory = TempDir::new().unwrap();
-    if in_journal {
-        prepare_journal::<TokioRuntime>(&disk(directory.path()));
-    }
-    directory
 }
 
 /// Contents of all files in a directory and its subdirectories, by relative path.

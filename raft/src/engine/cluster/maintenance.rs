@@ -18,7 +18,6 @@ use super::discovery::DiscoveredPeers;
 use super::foreign::is_foreign;
 use super::members::{MemberView, Members};
 use crate::DEFAULT_ELECTION;
-use crate::disk::DatabaseKind;
 use crate::engine::RaftEngine;
 use crate::error::StoreError;
 use crate::state::LogIdRecord;
@@ -188,7 +187,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let Some(stored) = stored.filter(|stored| *stored > last) else {
             return;
         };
-        let path = self.disk.name(DatabaseKind::Log);
+        let path = self.disk.log_name();
         self.stop_for(&StoreError::OlderCopy { path, last, stored }).await;
     }
 

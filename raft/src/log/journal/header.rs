@@ -42,6 +42,17 @@ pub(super) enum HeaderRecord {
 }
 
 impl Header {
+    /// Returns the header of an empty log.
+    pub(in crate::log) const fn new(identity: Identity) -> Self {
+        Self {
+            identity,
+            vote: None,
+            last: None,
+            purged: None,
+            committed: None,
+        }
+    }
+
     /// Applies a record. `header` is `None` before the first one.
     ///
     /// # Errors

@@ -38,7 +38,8 @@ pub(in crate::log) fn load<R: AsyncRuntime>(
     Ok((header, tail))
 }
 
-fn read_header(reader: &Reader, path: &str) -> Result<Header, StoreError> {
+/// Reads only the header.
+pub(in crate::log) fn read_header(reader: &Reader, path: &str) -> Result<Header, StoreError> {
     let (base, records) = reader.replay()?;
     let mut header = None;
     // The first segment has no base record, but its first record is a header.

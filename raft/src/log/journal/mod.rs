@@ -4,14 +4,12 @@
 //! also the base record of each segment. Truncated and purged entries stay in the files, so reads are limited to the entries
 //! between the purge position and the last one.
 
-mod backend;
+mod entries;
 mod header;
 mod load;
-mod migration;
-mod open;
+mod writer;
 
-pub(super) use backend::JournalBackend;
+pub(super) use entries::StoredEntries;
 pub(super) use header::Header;
-pub(super) use load::load;
-pub(super) use migration::ToJournal;
-pub(super) use open::open_journal;
+pub(super) use load::{load, read_header};
+pub(super) use writer::JournalWriter;

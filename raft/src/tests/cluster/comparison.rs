@@ -7,7 +7,7 @@ use zephyrfs_core::engine::{ClusterChange, ClusterError, Engine as _};
 use zephyrfs_core::store::RowStore as _;
 
 use super::each_seed;
-use super::lost_data::{ready_with_journals, wait_rejoined};
+use super::lost_data::{ready_and_flushed, wait_rejoined};
 use super::membership::{assert_writable_everywhere, change, follower};
 use super::simulation::Simulation;
 
@@ -21,7 +21,7 @@ fn diverge(sim: &Simulation, name: &str) {
 
 /// Waits for the first comparison. The next full one without a reason is minutes away then.
 async fn compared(seed: u64) -> (Simulation, String) {
-    let (sim, leader) = ready_with_journals(seed).await;
+    let (sim, leader) = ready_and_flushed(seed).await;
     sim.advance(MINUTE / 2).await;
     for name in sim.names() {
         let summary = sim.status(&name).comparison.unwrap().summary;

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use openraft::TokioRuntime;
 use redb::StorageBackend as _;
-use zephyrfs_core::encoding::Version;
 
 use super::each_seed;
 use super::membership::{
@@ -19,17 +18,9 @@ use crate::types::Peer;
 
 const LONG: Duration = Duration::from_secs(40);
 
-/// Starts three replicas and waits until their logs are in journals.
-pub(super) async fn ready_with_journals(seed: u64) -> (Simulation, String) {
+/// Starts three replicas and waits until their states name the cluster.
+pub(super) async fn ready_and_flushed(seed: u64) -> (Simulation, String) {
     let (sim, leader) = ready(seed, 3).await;
-    sim.wait_until("the data version has risen", LONG, |sim| {
-        let names = sim.names();
-        names
-            .iter()
-            .all(|name| sim.status(name).version.current == Version::NEWEST)
-    })
-    .await;
-    // The logs move in the background.
     sim.advance(Duration::from_secs(1)).await;
     (sim, leader)
 }
@@ -72,7 +63,7 @@ fn damage_journal(disk: &SimulatedDisk) {
 #[test]
 fn replica_with_an_older_copy_of_its_disk_rejoins_under_a_new_id() {
     each_seed(0..4, |seed| async move {
-        let (mut sim, leader) = ready_with_journals(seed).await;
+        let (mut sim, leader) = ready_and_flushed(seed).await;
         let victim = follower(&sim, &leader);
         let old = sim.raft_id(&victim);
         sim.stop(&victim).await;
@@ -108,7 +99,7 @@ fn replica_with_an_older_copy_of_its_disk_rejoins_under_a_new_id() {
 #[test]
 fn replica_with_a_damaged_log_rejoins_under_a_new_id() {
     each_seed(0..2, |seed| async move {
-        let (mut sim, leader) = ready_with_journals(seed).await;
+        let (mut sim, leader) = ready_and_flushed(seed).await;
         let old = sim.raft_id(&leader);
         assert_writable_everywhere(&sim, seed).await;
         sim.crash(&leader, Crash::Kill);
@@ -123,7 +114,7 @@ fn replica_with_a_damaged_log_rejoins_under_a_new_id() {
 #[test]
 fn slow_replica_gets_a_snapshot_if_old_entries_are_damaged() {
     each_seed(0..2, |seed| async move {
-        let (mut sim, leader) = ready_with_journals(seed).await;
+        let (mut sim, leader) = ready_and_flushed(seed).await;
         let slow = follower(&sim, &leader);
         sim.crash(&slow, Crash::Kill);
         for round in 0..40 {
@@ -152,7 +143,7 @@ fn slow_replica_gets_a_snapshot_if_old_entries_are_damaged() {
 #[test]
 fn replica_with_a_damaged_log_keeps_its_data_while_the_leader_has_no_majority() {
     each_seed(0..2, |seed| async move {
-        let (mut sim, leader) = ready_with_journals(seed).await;
+        let (mut sim, leader) = ready_and_flushed(seed).await;
         let victim = follower(&sim, &leader);
         for name in sim.names().iter().filter(|name| **name != leader) {
             sim.crash(name, Crash::Kill);
@@ -167,7 +158,7 @@ fn replica_with_a_damaged_log_keeps_its_data_while_the_leader_has_no_majority() 
 #[test]
 fn replica_with_a_damaged_log_keeps_its_data_while_there_is_no_leader() {
     each_seed(0..1, |seed| async move {
-        let (mut sim, leader) = ready_with_journals(seed).await;
+        let (mut sim, leader) = ready_and_flushed(seed).await;
         let victim = follower(&sim, &leader);
         for name in sim.names() {
             sim.crash(&name, Crash::Kill);
@@ -184,7 +175,7 @@ fn replica_with_a_damaged_log_keeps_its_data_while_there_is_no_leader() {
 #[test]
 fn replacement_of_lost_data_survives_power_cuts_at_every_step() {
     each_seed(0..2, |seed| async move {
-        let (mut sim, leader) = ready_with_journals(seed).await;
+        let (mut sim, leader) = ready_and_flushed(seed).await;
         let victim = follower(&sim, &leader);
         let old = sim.raft_id(&victim);
         sim.crash(&victim, Crash::Kill);
@@ -226,7 +217,7 @@ fn replacement_of_lost_data_survives_power_cuts_at_every_step() {
 #[test]
 fn replica_does_not_start_on_a_copy_of_another_replica() {
     each_seed(0..1, |seed| async move {
-        let (mut sim, leader) = ready_with_journals(seed).await;
+        let (mut sim, leader) = ready_and_flushed(seed).await;
         let twin = follower(&sim, &leader);
         sim.stop(&leader).await;
         sim.stop(&twin).await;
@@ -309,7 +300,7 @@ fn survivor_of_a_lost_majority_names_the_way_out() {
 #[test]
 fn copies_at_other_addresses_never_contact_the_original_cluster() {
     each_seed(0..3, |seed| async move {
-        let (mut sim, _) = ready_with_journals(seed).await;
+        let (mut sim, _) = ready_and_flushed(seed).await;
         for name in ["b", "c"] {
             sim.crash(name, Crash::Kill);
             sim.move_to(name, &format!("copy-{name}:8092"));
@@ -342,7 +333,7 @@ fn copies_at_other_addresses_never_contact_the_original_cluster() {
 #[test]
 fn copy_that_ran_in_a_test_cluster_does_not_start_among_the_originals() {
     each_seed(0..2, |seed| async move {
-        let (mut sim, _) = ready_with_journals(seed).await;
+        let (mut sim, _) = ready_and_flushed(seed).await;
         for name in ["a", "b", "c"] {
             sim.stop(name).await;
         }

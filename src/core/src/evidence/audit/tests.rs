@@ -132,7 +132,7 @@ fn only_witness_tests_itself_more_often_after_a_failure() {
     ] {
         let mut schedule = AuditSchedule::default();
         schedule.record_self_test(NOW);
-        let mut round = round(&nodes, seconds);
+        let round = round(&nodes, seconds);
         assert_eq!(
             schedule.due_self_test(&round).is_some(),
             is_due,

@@ -1,21 +1,24 @@
 //! Writing the log to a journal.
 
 use openraft::type_config::AsyncRuntime;
-use zephyrfs_journal::{Error, Journal, Reader, Record};
+use zephyrfs_journal::{Journal, Record};
 
-use super::super::backend::{Backend, StoredEntries};
-use super::super::record::{VoteRecord, decode_entry, encode_entry, log_id_to_record};
+use super::super::LogId;
+use super::super::record::{VoteRecord, decode_log_id, encode_entry, log_id_to_record};
 use super::super::write::Change;
-use super::super::{Entry, LogId};
+use super::StoredEntries;
 use super::header::{Header, HeaderRecord};
+use crate::disk::{Disk, JournalKind};
 use crate::error::StoreError;
-use crate::state::LogIdRecord;
 
 /// Larger batches are split. A journal limits the size of a batch, and the queue does not.
 const BATCH_BYTES: usize = 64 << 20;
 
+/// Size of the batches in which an old log is copied.
+const COPY_BYTES: usize = 4 << 20;
+
 /// The log in a journal.
-pub(in crate::log) struct JournalBackend {
+pub(in crate::log) struct JournalWriter {
     journal: Journal,
     /// As of the last batch.
     header: Header,
@@ -41,58 +44,63 @@ impl Batch {
     }
 }
 
-impl JournalBackend {
+impl JournalWriter {
     /// Continues a journal whose records add up to `header`.
     pub(in crate::log) fn new(journal: Journal, header: Header) -> Self {
         Self { journal, header }
     }
 
-    /// Starts an empty journal.
+    /// Starts a journal that no start uses until it is [published](Self::publish). Deletes an earlier unfinished one.
     ///
     /// # Errors
     /// The reason why it cannot be written.
-    pub(super) fn start(mut journal: Journal, header: Header) -> Result<Self, StoreError> {
+    pub(in crate::log) fn create<R: AsyncRuntime>(
+        disk: &dyn Disk,
+        header: Header,
+    ) -> Result<Self, StoreError> {
+        let mut id = [0; 16];
+        rand::Rng::fill_bytes(&mut R::thread_rng(), &mut id);
+        disk.remove_journal(JournalKind::Unfinished)?;
+        let directory = disk.create_journal(JournalKind::Unfinished)?;
+        let mut journal = Journal::create(directory, id, disk.segment_bytes())?;
         let record = HeaderRecord::Header(header.clone()).encode()?;
         journal.append([Record::without_key(record)], Vec::new)?;
         Ok(Self { journal, header })
     }
 
-    /// Appends encoded entries, the last of which is `last`.
+    /// Closes a new journal and gives it its name. After a crash, it has that name only if it is complete.
     ///
     /// # Errors
-    /// The reason why they cannot be written.
-    pub(super) fn append_encoded(
+    /// The reason why it cannot be written or renamed.
+    pub(in crate::log) fn publish(self, disk: &dyn Disk, kind: JournalKind) -> Result<(), StoreError> {
+        self.journal.close()?;
+        disk.rename_journal(JournalKind::Unfinished, kind)?;
+        disk.sync_directory()
+    }
+
+    /// Appends encoded entries with their indexes.
+    ///
+    /// # Errors
+    /// The reason why they cannot be read or written.
+    pub(in crate::log) fn append_encoded(
         &mut self,
-        entries: Vec<Record<'static>>,
-        last: LogIdRecord,
+        entries: impl Iterator<Item = Result<(u64, Vec<u8>), StoreError>>,
     ) -> Result<(), StoreError> {
-        let mut header = self.header.clone();
-        header.last = Some(last);
-        let batch = Batch {
-            records: entries,
-            bytes: 0,
-            header,
-        };
-        self.write(batch).map(drop)
-    }
-
-    /// Replaces the header.
-    ///
-    /// # Errors
-    /// The reason why it cannot be written.
-    pub(super) fn set_header(&mut self, header: Header) -> Result<(), StoreError> {
         let mut batch = self.batch();
-        batch.push_header(&HeaderRecord::Header(header.clone()))?;
-        batch.header = header;
+        for entry in entries {
+            let (index, bytes) = entry?;
+            if batch.bytes > COPY_BYTES {
+                batch = self.write(batch)?;
+            }
+            batch.header.last = Some(decode_log_id(index, &bytes)?);
+            batch.push(Record::with_key(index, bytes));
+        }
         self.write(batch).map(drop)
     }
 
-    /// Marks everything as durable and closes the journal.
-    ///
-    /// # Errors
-    /// The reason why the mark cannot be written.
-    pub(super) fn finish(self) -> Result<(), StoreError> {
-        Ok(self.journal.close()?)
+    /// Returns everything except the entries, as of the last commit.
+    pub(in crate::log) const fn header(&self) -> &Header {
+        &self.header
     }
 
     fn batch(&self) -> Batch {
@@ -110,10 +118,19 @@ impl JournalBackend {
         self.header = batch.header;
         Ok(self.batch())
     }
-}
 
-impl<R: AsyncRuntime> Backend<R> for JournalBackend {
-    fn commit(&mut self, changes: &[Change<R>], committed: Option<LogId<R>>) -> Result<(), StoreError> {
+    /// Stores changes in their order and syncs them. After a crash during the call, the journal has a part of them, from the
+    /// first one on.
+    ///
+    /// `committed` is the committed position to save with them. It is never beyond the last entry.
+    ///
+    /// # Errors
+    /// The reason. Nothing can be written afterwards.
+    pub(in crate::log) fn commit<R: AsyncRuntime>(
+        &mut self,
+        changes: &[Change<R>],
+        committed: Option<LogId<R>>,
+    ) -> Result<(), StoreError> {
         let mut batch = self.batch();
         let old_purged = self.header.purged;
         for change in changes {
@@ -162,44 +179,28 @@ impl<R: AsyncRuntime> Backend<R> for JournalBackend {
         Ok(())
     }
 
-    fn pause(&mut self) -> Result<(), StoreError> {
+    /// Called when no commit follows immediately.
+    ///
+    /// # Errors
+    /// The reason. Nothing can be written afterwards.
+    pub(in crate::log) fn pause(&mut self) -> Result<(), StoreError> {
         Ok(self.journal.mark_durable()?)
     }
 
-    fn close(mut self: Box<Self>, committed: Option<LogId<R>>) -> Result<(), StoreError> {
-        Backend::<R>::commit(&mut *self, &[], committed)?;
-        self.finish()
+    /// Saves the committed position and ends all writes.
+    ///
+    /// # Errors
+    /// The reason. Nothing is lost that a commit has stored.
+    pub(in crate::log) fn close<R: AsyncRuntime>(
+        mut self,
+        committed: Option<LogId<R>>,
+    ) -> Result<(), StoreError> {
+        self.commit::<R>(&[], committed)?;
+        Ok(self.journal.close()?)
     }
 
-    fn entries(&self) -> Box<dyn StoredEntries<R>> {
-        Box::new(JournalEntries(self.journal.reader()))
-    }
-}
-
-/// Entries in a journal.
-struct JournalEntries(Reader);
-
-impl<R: AsyncRuntime> StoredEntries<R> for JournalEntries {
-    fn read(&self, start: u64, end: u64, take: &mut dyn FnMut(Entry<R>) -> bool) -> Result<bool, StoreError> {
-        if start >= end {
-            return Ok(true);
-        }
-        for record in self.0.read(start) {
-            let record = match record {
-                Ok(record) => record,
-                // They were purged during the read, so nothing needs them.
-                Err(Error::Released { .. }) => return Ok(false),
-                Err(error) => return Err(error.into()),
-            };
-            // Records without a key are not read.
-            let index = record.key.unwrap_or(end);
-            if index >= end {
-                break;
-            }
-            if !take(decode_entry::<R>(index, &record.payload)?) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+    /// Returns the entries for reading.
+    pub(in crate::log) fn entries(&self) -> StoredEntries {
+        StoredEntries::new(self.journal.reader())
     }
 }

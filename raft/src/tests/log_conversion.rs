@@ -1,4 +1,4 @@
-//! Moving the log to a journal, with power cuts.
+//! Creating the journal, for a new replica or from the log of an old release, with power cuts.
 
 use openraft::entry::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
@@ -10,7 +10,8 @@ use openraft_rt_sim::SimRuntime;
 use super::process::ProcessRuntime;
 use super::simulated_disk::SimulatedDisk;
 use crate::disk::{DatabaseKind, Disk, JournalKind};
-use crate::log::LogStore;
+use crate::error::StoreError;
+use crate::log::{LogStore, move_to_database};
 use crate::meter::Meter;
 use crate::types::{LeaderTerm, RaftTypes};
 use crate::workers::Tasks;
@@ -38,12 +39,15 @@ fn vote(term: u64) -> VoteOf<RaftTypes<ProcessRuntime>> {
 }
 
 fn open(disk: &SimulatedDisk) -> Log {
+    try_open(disk).unwrap()
+}
+
+fn try_open(disk: &SimulatedDisk) -> Result<Log, StoreError> {
     LogStore::open(
         disk,
         &Tasks::<ProcessRuntime>::default(),
         Meter::off::<ProcessRuntime>(),
     )
-    .unwrap()
 }
 
 /// Everything that a replica reads from its log when it starts.
@@ -66,7 +70,7 @@ async fn content(log: &mut Log) -> Content {
     }
 }
 
-/// Returns a disk with a log database of a replica that was in use.
+/// Returns a disk with the log database of a replica that was in use.
 async fn used_log() -> (SimulatedDisk, Content) {
     let disk = SimulatedDisk::default();
     let mut log = open(&disk);
@@ -80,47 +84,41 @@ async fn used_log() -> (SimulatedDisk, Content) {
     log.save_committed(Some(log_id(1, 400))).await.unwrap();
     log.close().await;
     let before = content(&mut open(&disk.detach())).await;
+    let disk = disk.detach();
+    move_to_database(&disk);
     (disk.detach(), before)
 }
 
 #[test]
-fn log_is_complete_after_power_cut_during_migration() {
-    let mut is_moved = false;
+fn old_log_is_complete_after_a_power_cut_at_each_step_of_its_conversion() {
+    let mut is_converted = false;
     let mut changes = 0;
-    while !is_moved {
+    while !is_converted {
         SimRuntime::with_seed(changes).block_on(async {
             let (disk, before) = used_log().await;
-            let log = open(&disk);
             disk.cut_power_after(changes);
-            log.move_to_journal();
-            let finished = log.until_durable().await.is_ok() && log.sync().await.is_ok();
-            drop(log);
+            is_converted = try_open(&disk).is_ok();
             let disk = disk.cut_power(changes);
             let mut log = open(&disk);
             assert_eq!(content(&mut log).await, before, "after {changes} changes");
-            is_moved = finished;
-            if finished {
-                assert!(disk.journal(JournalKind::Log).unwrap().is_some());
-                assert!(!disk.exists(DatabaseKind::Log).unwrap());
-            }
+            assert!(disk.journal(JournalKind::Log).unwrap().is_some());
+            assert!(!disk.exists(DatabaseKind::Log).unwrap());
         });
         changes += 1;
     }
-    assert!(changes > 20, "the migration took only {changes} changes");
+    assert!(changes > 20, "the conversion took only {changes} changes");
 }
 
 #[test]
-fn votes_after_an_interrupted_migration_are_kept() {
-    let mut is_moved = false;
+fn votes_after_a_kill_during_the_conversion_survive_a_power_cut() {
+    let mut is_converted = false;
     let mut changes = 0;
-    while !is_moved {
+    while !is_converted {
         SimRuntime::with_seed(changes).block_on(async {
             let (disk, before) = used_log().await;
-            let log = open(&disk);
             disk.cut_power_after(changes);
-            log.move_to_journal();
             // An error means that the process was killed.
-            is_moved = log.until_durable().await.is_ok() && log.sync().await.is_ok();
+            is_converted = try_open(&disk).is_ok();
             let disk = disk.detach();
             let mut log = open(&disk);
             log.save_vote(&vote(7)).await.unwrap();
@@ -133,25 +131,21 @@ fn votes_after_an_interrupted_migration_are_kept() {
 }
 
 #[test]
-fn writes_during_migration_are_kept() {
-    SimRuntime::with_seed(1).block_on(async {
-        let (disk, _) = used_log().await;
-        let mut log = open(&disk);
-        log.move_to_journal();
-        log.append(blanks(2, 551..=700), IOFlushed::noop()).await.unwrap();
-        log.truncate_after(Some(log_id(2, 530))).await.unwrap();
-        log.save_vote(&vote(3)).await.unwrap();
-        log.append(blanks(3, 531..=540), IOFlushed::noop()).await.unwrap();
-        log.until_durable().await.unwrap();
-        log.sync().await.unwrap();
-        log.append(blanks(3, 541..=545), IOFlushed::noop()).await.unwrap();
-        log.purge(log_id(1, 100)).await.unwrap();
-        log.until_durable().await.unwrap();
-        let before = content(&mut log).await;
-        assert!(disk.journal(JournalKind::Log).unwrap().is_some());
-        let restarted = content(&mut open(&disk.cut_power(1))).await;
-        assert_eq!(restarted.entries, before.entries);
-        assert_eq!(restarted.entries.len(), 445);
-        assert_eq!(restarted.positions, before.positions);
-    });
+fn new_replica_gets_a_journal_whenever_the_power_fails() {
+    let mut is_created = false;
+    let mut changes = 0;
+    while !is_created {
+        SimRuntime::with_seed(changes).block_on(async {
+            let disk = SimulatedDisk::default();
+            disk.cut_power_after(changes);
+            let identity = try_open(&disk).ok().map(|log| log.identity());
+            is_created = identity.is_some();
+            let disk = disk.cut_power(changes);
+            let log = open(&disk);
+            assert!(identity.is_none_or(|identity| identity == log.identity()));
+            assert!(disk.journal(JournalKind::Log).unwrap().is_some());
+            assert!(!disk.exists(DatabaseKind::Log).unwrap());
+        });
+        changes += 1;
+    }
 }
