@@ -9,7 +9,6 @@ if "HOMES_SCRATCH" not in os.environ:
 
 SCRATCH = Path(os.environ["HOMES_SCRATCH"])
 BINARIES = Path(os.environ["BIN"])
-RELEASE_0_18 = Path(os.environ["RELEASED_DIR"]) / "6813734"
 RELEASE_0_19 = Path(os.environ["RELEASED_DIR"]) / "9c97b323"
 
 # Seconds for any one step. Only a failing test waits this long.

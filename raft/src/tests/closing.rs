@@ -12,6 +12,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::units::Timestamp;
 
 use super::support::{disk, file, node};
+use crate::disk::Memory;
 use crate::log::LogStore;
 use crate::machine::{Machine, NoLog, open_state};
 use crate::meter::Meter;

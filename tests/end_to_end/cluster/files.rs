@@ -40,7 +40,7 @@ pub(super) async fn assert_present(rest: &Rest, files: &[String], query: &str) {
 
 /// Waits until all replicas have the same rows at the same index, and checks that each lists every file from its local
 /// state.
-pub(crate) async fn assert_all_registered(cluster: &TestCluster, files: &[String]) {
+pub(super) async fn assert_all_registered(cluster: &TestCluster, files: &[String]) {
     assert!(!files.is_empty(), "no write was acknowledged");
     cluster.until_same_rows().await;
     for replica in cluster.replicas() {

@@ -17,5 +17,3 @@ mod slow_writes;
 mod snapshots;
 mod storage;
 mod unready;
-
-pub(crate) use files::assert_all_registered;

@@ -1,4 +1,4 @@
-//! Runs the lines of `commands.txt` with each release and with today's programs, and compares exit codes, JSON and files.
+//! Runs the lines of `commands.txt` with the current release and with today's programs, and compares exit codes, JSON and files.
 //!
 //! Added fields and files, and refusals that now succeed, are no differences. All others must be in `differences.txt`.
 
@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use zephyrfs_tests::{ProcessOutput, TestNode, TestStore, binary, run_to_end};
 
-use super::prepared_releases;
+use super::current_release;
 
 /// Time in which background work must lead to equal results.
 const SETTLING_TIME: Duration = Duration::from_secs(120);
@@ -19,33 +19,9 @@ const SETTLING_TIME: Duration = Duration::from_secs(120);
 /// Both values, by the name of what differs.
 type Differences = BTreeMap<String, String>;
 
-/// A line of `differences.txt`.
-struct IntendedChange<'t> {
-    /// Version numbers of the first release with the change. It excuses no difference from this or a later release.
-    since: Vec<u32>,
-    /// Words of the manual that state the change.
-    words: &'t str,
-}
-
-/// Returns the intended changes by the command and the name of what differs.
-fn intended_changes(text: &str) -> BTreeMap<&str, IntendedChange<'_>> {
-    let mut changes = BTreeMap::new();
-    for line in lines(text) {
-        let (version, rest) = line.split_once(" | ").unwrap();
-        let (key, words) = rest.rsplit_once(" | ").unwrap();
-        let since = version_numbers(version);
-        changes.insert(key, IntendedChange { since, words });
-    }
-    changes
-}
-
-fn version_numbers(version: &str) -> Vec<u32> {
-    version.split('.').map(|number| number.parse().unwrap()).collect()
-}
-
-async fn version_of(program: &Path) -> Vec<u32> {
-    let printed = run_to_end(program.to_str().unwrap(), &["--version"], &[]).await;
-    version_numbers(printed.stdout.split_whitespace().nth(1).unwrap())
+/// Returns the words of the manual that state each intended change, by the command and the name of what differs.
+fn intended_changes(text: &str) -> BTreeMap<&str, &str> {
+    lines(text).map(|line| line.rsplit_once(" | ").unwrap()).collect()
 }
 
 /// A server, its nodes, and a user's directory.
@@ -57,13 +33,12 @@ struct Installation {
 }
 
 impl Installation {
-    async fn start(program: PathBuf, has_stores: bool) -> Self {
+    async fn start(program: PathBuf) -> Self {
         let home = TempDir::new().unwrap();
         let config = home.path().join("server.yaml");
         fs::write(
             &config,
-            "coordinator: {heartbeat_interval: HEARTBEAT, node_inactive_after: 3h}"
-                .replace("HEARTBEAT", if has_stores { "1s" } else { "1h" }),
+            "coordinator: {heartbeat_interval: 1s, node_inactive_after: 3h}",
         )
         .unwrap();
         let server = TestNode::start_program(
@@ -72,18 +47,9 @@ impl Installation {
         )
         .await;
         let mut stores = Vec::new();
-        if has_stores {
-            for id in ["n1", "n2", "n3"] {
-                stores.push(
-                    TestStore::start(
-                        &[server.grpc_url()],
-                        &["--id", id, "--zone", id, "--max-size", "100MB"],
-                    )
-                    .await,
-                );
-            }
-        } else {
-            server.register_nodes(3).await;
+        for id in ["n1", "n2", "n3"] {
+            let arguments = ["--id", id, "--zone", id, "--max-size", "100MB"];
+            stores.push(TestStore::start(&[server.grpc_url()], &arguments).await);
         }
         Self {
             program,
@@ -207,7 +173,7 @@ async fn differences(line: &str, [old, new]: &[Installation; 2], varying: &[&str
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
-async fn commands_of_releases_give_the_same_results() {
+async fn commands_of_the_release_give_the_same_results() {
     let (script, listed) = (
         read("end_to_end/released/commands.txt"),
         read("end_to_end/released/differences.txt"),
@@ -217,56 +183,44 @@ async fn commands_of_releases_give_the_same_results() {
     let allowed = intended_changes(&listed);
     let mut unused: BTreeSet<_> = allowed.keys().chain(&commands).copied().collect();
     let mut problems = Vec::new();
-    // No release has these commands yet.
+    // The release lacks these commands.
     unused.retain(|line| !line.ends_with("# unreleased"));
-    for release in prepared_releases() {
-        let version = version_of(&release.program()).await;
-        let has_stores = run_to_end(
-            release.program().to_str().unwrap(),
-            &["file", "put", "--help"],
-            &[],
-        )
-        .await
-        .code
-            == Some(0);
-        let sides = [
-            Installation::start(release.program(), has_stores).await,
-            Installation::start(binary("coordinator"), has_stores).await,
-        ];
-        for line in &commands {
-            let (began, command) = (Instant::now(), line.trim_start_matches("until "));
-            while let Some(mut found) = differences(command, &sides, &varying).await {
-                unused.remove(line);
-                found.retain(|what, _| {
-                    let key = format!("{command} | {what}");
-                    unused.remove(key.as_str());
-                    allowed
-                        .get(key.as_str())
-                        .is_none_or(|change| version >= change.since)
-                });
-                if found.is_empty()
-                    || command == *line
-                    || !problems.is_empty()
-                    || began.elapsed() > SETTLING_TIME
-                {
-                    problems.extend(
-                        found
-                            .iter()
-                            .map(|(what, values)| format!("{command} | {what}: {values} ({release})")),
-                    );
-                    break;
-                }
-                tokio::time::sleep(Duration::from_millis(500)).await;
+    let sides = [
+        Installation::start(current_release().program()).await,
+        Installation::start(binary("coordinator")).await,
+    ];
+    for line in &commands {
+        let (began, command) = (Instant::now(), line.trim_start_matches("until "));
+        while let Some(mut found) = differences(command, &sides, &varying).await {
+            unused.remove(line);
+            found.retain(|what, _| {
+                let key = format!("{command} | {what}");
+                unused.remove(key.as_str());
+                !allowed.contains_key(key.as_str())
+            });
+            if found.is_empty() || command == *line || !problems.is_empty() || began.elapsed() > SETTLING_TIME
+            {
+                problems.extend(
+                    found
+                        .iter()
+                        .map(|(what, values)| format!("{command} | {what}: {values}")),
+                );
+                break;
             }
+            tokio::time::sleep(Duration::from_millis(500)).await;
         }
     }
-    problems.extend(unused.iter().map(|line| format!("applies to no release: {line}")));
+    problems.extend(
+        unused
+            .iter()
+            .map(|line| format!("does not apply to the release: {line}")),
+    );
     let manual = read("../docs/operations/upgrading.md");
     problems.extend(
         allowed
             .values()
-            .filter(|change| !manual.contains(change.words))
-            .map(|change| format!("not in the manual: {}", change.words)),
+            .filter(|words| !manual.contains(**words))
+            .map(|words| format!("not in the manual: {words}")),
     );
     let names = read("end_to_end/interface/released.txt");
     let names = lines(&names)

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use zephyrfs_tests::{binary, run_to_end};
 
-use super::complete_releases;
+use super::current_release;
 
 /// Facts such as `man-pages --help` or `--scrub default: 14d`.
 type Facts = BTreeSet<String>;
@@ -92,14 +92,13 @@ async fn flags_of_released_programs_keep_their_variables_and_defaults() {
     ];
     for (program, known) in programs {
         let current = facts(&binary(program)).await;
-        for release in complete_releases() {
-            let released = facts(&release.binary(program)).await;
-            assert!(released.contains(known), "{released:#?}");
-            let missing: Vec<&String> = released.difference(&current).collect();
-            assert!(
-                missing.is_empty(),
-                "{program} lacks these of {release}: {missing:#?}"
-            );
-        }
+        let release = current_release();
+        let released = facts(&release.binary(program)).await;
+        assert!(released.contains(known), "{released:#?}");
+        let missing: Vec<&String> = released.difference(&current).collect();
+        assert!(
+            missing.is_empty(),
+            "{program} lacks these of {release}: {missing:#?}"
+        );
     }
 }

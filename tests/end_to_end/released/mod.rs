@@ -1,20 +1,23 @@
 //! Today's program opens everything that released programs stored, and gives the same answers as they did.
 //!
-//! `released/N` contains data of a release with storage format N. All of its files have the same rows, of every kind.
-//! Their times are 75 years ahead, so nothing in them expires.
+//! `released/N` contains data of the release with data version N. Apart from those of [`replay`], all of its files have the
+//! same rows, of every kind. Their times are 75 years ahead, so nothing in them expires.
 
 mod commands;
 mod flags;
 mod record;
 mod release;
+mod replay;
 mod upgrade;
 
 use std::path::{Path, PathBuf};
 
-use zephyrfs_core::encoding::Version;
 use zephyrfs_tests::{PostgresServer, TestNode};
 
 use release::{Release, Rows, settings_file, start};
+
+/// Data versions of all releases.
+const RELEASED_VERSIONS: [u32; 5] = [1, 5, 14, 15, 16];
 
 /// Returns the subdirectories of a directory.
 fn subdirectories(directory: &Path) -> Vec<PathBuf> {
@@ -29,10 +32,11 @@ fn subdirectories(directory: &Path) -> Vec<PathBuf> {
 /// Returns the releases in this repository.
 fn recorded_releases() -> impl Iterator<Item = Release> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("end_to_end/released");
-    subdirectories(&directory).into_iter().map(Release::lasting)
+    let release = move |version: u32| Release::lasting(directory.join(version.to_string()));
+    RELEASED_VERSIONS.into_iter().map(release)
 }
 
-/// Returns the releases that `scripts/releases` has prepared: their binaries and data.
+/// Returns the releases that `scripts/releases` has prepared: their data, and the binaries of the last one.
 fn prepared_releases() -> impl Iterator<Item = Release> {
     let directory = std::env::var_os("RELEASED_DIR")
         .unwrap_or_else(|| panic!("RELEASED_DIR is not set; run: scripts/test upgrade"));
@@ -41,14 +45,15 @@ fn prepared_releases() -> impl Iterator<Item = Release> {
         .map(Release::expired)
 }
 
-/// Returns the prepared releases that come with their `store` and `gateway`.
-pub(crate) fn complete_releases() -> Vec<Release> {
-    let releases: Vec<Release> = prepared_releases().filter(Release::is_complete).collect();
-    assert!(
-        !releases.is_empty(),
-        "no release has a store and a gateway; run: scripts/releases"
+/// Returns the release whose programs must work together with today's.
+pub(crate) fn current_release() -> Release {
+    let mut releases: Vec<Release> = prepared_releases().filter(Release::has_programs).collect();
+    assert_eq!(
+        releases.len(),
+        1,
+        "one release must have programs; run: scripts/releases"
     );
-    releases
+    releases.remove(0)
 }
 
 /// Starts today's program on a data directory, and checks its answers.
@@ -87,11 +92,6 @@ async fn assert_export_opens(release: &Release) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_directories_of_releases_open_completely() {
-    assert_eq!(
-        recorded_releases().count(),
-        Version::NEWEST.0 as usize,
-        "record each data version"
-    );
     for release in recorded_releases() {
         assert_data_directories_open(&release).await;
     }
@@ -130,6 +130,10 @@ async fn postgres_databases_of_releases_open_completely() {
 #[ignore = "scripts/test upgrade"]
 async fn further_releases_open_completely() {
     let server = PostgresServer::start(&["fsync=off"]);
+    assert!(
+        prepared_releases().count() >= RELEASED_VERSIONS.len(),
+        "run: scripts/releases"
+    );
     for (number, release) in prepared_releases().enumerate() {
         println!("Testing {release}");
         assert_data_directories_open(&release).await;

@@ -19,7 +19,7 @@ const CLOCK: [(&str, &str); 3] = [
 ];
 
 /// Nodes become inactive soon, and repair starts immediately.
-const IMPATIENT: &str = "
+pub(super) const IMPATIENT: &str = "
 coordinator:
   {heartbeat_interval: 100ms, heartbeat_flush: 100ms, node_inactive_after: 2s, node_timeout: 24h, repair_delay: 0s,
    repair_delay_few: 0s, repair_delay_last: 0s, gc_grace: 0s, brake_ratio: 1}
@@ -48,7 +48,7 @@ const KINDS: &str = "SELECT \
     (SELECT count(*) FROM tokens)";
 
 /// Sends a request that must succeed, and returns the answer.
-async fn send(rest: &Rest, method: &str, path: &str, body: Value) -> Value {
+pub(super) async fn send(rest: &Rest, method: &str, path: &str, body: Value) -> Value {
     let path = format!("/api/v1{path}");
     let response = rest.request(method, &path, Some(&body)).await;
     assert!(response.status < 300, "{method} {path}: {response:?}");
@@ -56,7 +56,7 @@ async fn send(rest: &Rest, method: &str, path: &str, body: Value) -> Value {
 }
 
 /// Registers a file whose chunks have the given ids.
-async fn register(rest: &Rest, id: &str, chunks: &[String]) -> Value {
+pub(super) async fn register(rest: &Rest, id: &str, chunks: &[String]) -> Value {
     let chunks: Vec<Value> = (0..)
         .zip(chunks)
         .map(|(index, chunk): (u32, _)| {
@@ -70,7 +70,7 @@ async fn register(rest: &Rest, id: &str, chunks: &[String]) -> Value {
 }
 
 /// Registers a file, and confirms all copies of its chunks.
-async fn upload(rest: &Rest, id: &str, chunks: &[String]) {
+pub(super) async fn upload(rest: &Rest, id: &str, chunks: &[String]) {
     let registered = register(rest, id, chunks).await;
     for placement in registered["chunk_placements"].as_array().unwrap() {
         let path = format!("/chunks/{}/locations", placement["chunk_id"].as_str().unwrap());
@@ -79,7 +79,7 @@ async fn upload(rest: &Rest, id: &str, chunks: &[String]) {
     }
 }
 
-async fn send_heartbeats(rest: &Rest, nodes: &[&str]) {
+pub(super) async fn send_heartbeats(rest: &Rest, nodes: &[&str]) {
     for (number, node) in (1..).zip(nodes) {
         let stats = json!({"storage_used": number * 1_000, "storage_available": 1_u64 << 39, "chunks_stored": number,
             "bandwidth_up": 5, "bandwidth_down": 6, "cpu_usage": 12.5, "memory_usage": 50, "uptime_seconds": 3_600});
@@ -239,7 +239,7 @@ fn signal(node: &TestNode, name: &str) {
     assert!(zephyrfs_tests::send_signal(name, pid));
 }
 
-fn pack(data: &Path, archive: &Path) {
+pub(super) fn pack(data: &Path, archive: &Path) {
     let mut tar = Command::new("tar");
     tar.args([
         "-czf",
@@ -252,7 +252,7 @@ fn pack(data: &Path, archive: &Path) {
     assert!(tar.status().unwrap().success(), "{tar:?} failed");
 }
 
-fn compress(file: &Path) {
+pub(super) fn compress(file: &Path) {
     let status = Command::new("gzip").args(["-9n"]).arg(file).status();
     assert!(status.unwrap().success(), "cannot compress {}", file.display());
 }

@@ -150,7 +150,7 @@ impl Release {
     }
 
     /// Returns the coordinator binary.
-    pub(super) fn program(&self) -> PathBuf {
+    pub(crate) fn program(&self) -> PathBuf {
         self.binary("coordinator")
     }
 
@@ -158,9 +158,8 @@ impl Release {
         self.directory.join(name)
     }
 
-    /// Returns true if the release comes with its `store` and `gateway`.
-    pub(super) fn is_complete(&self) -> bool {
-        self.binary("store").exists() && self.binary("gateway").exists()
+    pub(super) fn has_programs(&self) -> bool {
+        self.program().exists()
     }
 
     /// Unpacks an archive with a directory `data`.
@@ -173,7 +172,7 @@ impl Release {
     }
 
     /// Returns the decompressed content of a file.
-    fn read(&self, name: &str) -> NamedTempFile {
+    pub(super) fn read(&self, name: &str) -> NamedTempFile {
         let content = NamedTempFile::new().unwrap();
         let mut gzip = Command::new("gzip");
         gzip.arg("-cdf")

@@ -1,52 +1,109 @@
-//! Upgrades of running clusters from released programs. `RELEASED_DIR` names a directory with these programs.
+//! Upgrades: of a running network from the current release, and of the data of older ones.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use futures::future::join_all;
-use rand::seq::SliceRandom as _;
 use tempfile::TempDir;
+use tokio::task::JoinHandle;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_tests::{
-    ClusterOptions, Load, PostgresServer, TestCluster, TestNode, TestReplica, longest_gap, run_to_end, until,
+    ClusterOptions, PostgresServer, TestCluster, TestGateway, TestNode, TestStore, binary, run_to_end, until,
     until_ok,
 };
 
-use super::release::{Rows, assert_accepts_writes};
-use super::{prepared_releases, recorded_releases};
+use super::release::{Release, assert_accepts_writes, start};
+use super::{current_release, recorded_releases};
 use crate::backups::list;
-use crate::cluster::assert_all_registered;
 
-/// Setting with the delay before the data version rises: long enough to roll back before.
-const UPGRADE_AFTER: &str = "cluster.upgrade_after=20s";
-
-/// Data version of this program.
+/// Data versions of the current release and of this program.
+const RELEASED_VERSION: u32 = Version::OLDEST_SERVED.0;
 const NEWEST_VERSION: u32 = Version::NEWEST.0;
 
-/// First data version with `If-Match` on deletions.
-const CONDITIONAL_DELETION: u32 = 6;
-
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// Restarts a replica with another program.
-async fn restart(cluster: &mut TestCluster, name: &str, is_killed: bool, program: Option<&Path>) {
-    let replica = cluster.replica_mut(name);
-    if is_killed {
-        replica.kill().await;
-    } else {
-        assert_eq!(replica.stop().await, Some(0));
-    }
-    let settings: &[&str] = if program.is_none() { &[UPGRADE_AFTER] } else { &[] };
-    replica.set_program(program, settings);
-    replica.start();
-    cluster.until_healthy().await;
+/// Returns the content of a file, which follows from its id.
+fn content_of(id: &str) -> String {
+    id.repeat(1_000)
 }
 
-async fn until_version(cluster: &TestCluster, version: u32) {
+/// A client that stores one file after another through a gateway.
+struct Writer {
+    acknowledged: Arc<AtomicUsize>,
+    stops: Arc<AtomicBool>,
+    task: JoinHandle<Vec<String>>,
+}
+
+impl Writer {
+    fn start(http: reqwest::Client, gateway: &TestGateway) -> Self {
+        let acknowledged = Arc::new(AtomicUsize::new(0));
+        let stops = Arc::new(AtomicBool::new(false));
+        let count = Arc::clone(&acknowledged);
+        let is_stopped = Arc::clone(&stops);
+        let base = gateway.http().to_owned();
+        let task = tokio::spawn(async move {
+            let mut stored = Vec::new();
+            for number in (0_u64..).take_while(|_| !is_stopped.load(Ordering::Relaxed)) {
+                let id = format!("file-{number}");
+                let put = http.put(format!("{base}/files/{id}")).body(content_of(&id));
+                // A kill may fail the request that is under way.
+                if put.send().await.unwrap().status().is_success() {
+                    stored.push(id);
+                    count.fetch_add(1, Ordering::Relaxed);
+                }
+                // Leaves the processor to the restarts.
+                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            }
+            stored
+        });
+        Self {
+            acknowledged,
+            stops,
+            task,
+        }
+    }
+
+    async fn until_more_files(&self) {
+        let count = || self.acknowledged.load(Ordering::Relaxed);
+        let before = count();
+        until("the gateway stores more files", async || {
+            (count() >= before + 3).then_some(())
+        })
+        .await;
+    }
+
+    /// Returns the ids of the acknowledged files.
+    async fn stop(self) -> Vec<String> {
+        self.stops.store(true, Ordering::Relaxed);
+        self.task.await.unwrap()
+    }
+}
+
+/// Restarts one replica after another with a program. The leader is killed, and the others stop cleanly.
+async fn roll(cluster: &mut TestCluster, writer: &Writer, program: Option<&Path>, settings: &[&str]) {
+    let leader = cluster.until_leader().await;
+    for name in [vec![leader.clone()], cluster.others(&leader)].concat() {
+        let replica = cluster.replica_mut(&name);
+        let version = replica.status().await.unwrap().data_version;
+        assert_eq!(version, RELEASED_VERSION, "the data version rose too early");
+        if name == leader {
+            replica.kill().await;
+        } else {
+            assert_eq!(replica.stop().await, Some(0));
+        }
+        replica.set_program(program, settings);
+        replica.start();
+        cluster.until_healthy().await;
+        writer.until_more_files().await;
+    }
+}
+
+/// Waits until all replicas have a version, and give this reason for not raising it.
+async fn until_version(cluster: &TestCluster, version: u32, reason: &str) {
     until_ok(&format!("all replicas have data version {version}"), async || {
         for replica in cluster.replicas() {
             let status = replica.status().await?;
-            if status.data_version != version {
+            let pending = status.upgrade.as_deref().unwrap_or_default();
+            if status.data_version != version || !pending.contains(reason) {
                 return Err(format!("{} reports {status:?}", replica.name()));
             }
         }
@@ -55,97 +112,92 @@ async fn until_version(cluster: &TestCluster, version: u32) {
     .await;
 }
 
-async fn assert_cluster_upgrades(old: &Path) {
-    let mut cluster = TestCluster::prepare(ClusterOptions::new(3)).await;
-    let mut names = cluster.names();
-    for name in &names {
-        cluster.replica_mut(name).set_program(Some(old), &[]);
-        cluster.replica_mut(name).start();
+async fn assert_files_are_read(http: &reqwest::Client, gateway: &TestGateway, files: &[String]) {
+    for id in files {
+        let read = http
+            .get(format!("{}/files/{id}", gateway.http()))
+            .send()
+            .await
+            .unwrap();
+        assert_eq!(read.status(), 200, "{id}: {read:?}");
+        assert!(
+            read.text().await.unwrap() == content_of(id),
+            "{id} has other content"
+        );
+    }
+}
+
+/// Upgrades the coordinators, rolls them back, and then upgrades them, the nodes and the gateway. `empty` is the storage for a
+/// rollback after the data version has risen.
+async fn assert_network_upgrades(database: Option<String>, empty: (&str, &str)) {
+    let release = current_release();
+    let old = release.program();
+    let mut cluster = TestCluster::prepare(ClusterOptions::new(3).with_database(database)).await;
+    for name in cluster.names() {
+        cluster.replica_mut(&name).set_program(Some(&old), &[]);
+        cluster.replica_mut(&name).start();
     }
     cluster.until_healthy().await;
-    cluster.register_nodes(4).await;
-    let load = Load::start("f", &cluster.apis(CLIENT_TIMEOUT), 2);
-    load.until_acknowledged(20, &names).await;
-    let began = load.now();
-    // The first release does not report its version.
-    let old_version = cluster.replica("a").status().await.unwrap().data_version.max(1);
+    until_version(&cluster, RELEASED_VERSION, "").await;
+    let replicas = cluster.replicas().iter();
+    let urls: Vec<_> = replicas
+        .clone()
+        .map(|replica| replica.endpoints().grpc_url())
+        .collect();
+    let endpoints: Vec<_> = replicas.map(|replica| replica.rest().base()).collect();
+    let endpoints = endpoints.join(",");
+    let mut stores = Vec::new();
+    for zone in ["z1", "z2", "z3"] {
+        stores.push(TestStore::start_program(&release.binary("store"), &urls, &["--zone", zone]).await);
+    }
+    let mut gateway = TestGateway::start(&release.binary("gateway"), &endpoints, &[]).await;
+    let http = cluster.replica("a").rest().http().clone();
+    let writer = Writer::start(http.clone(), &gateway);
+    writer.until_more_files().await;
 
-    // The leader is killed, the others stop cleanly in random order.
-    names.shuffle(&mut rand::rng());
-    let leader = cluster.until_leader().await;
-    names.sort_by_key(|name| *name != leader);
-    for name in &names {
-        restart(&mut cluster, name, *name == leader, None).await;
-        load.until_acknowledged(20, &cluster.names()).await;
-        let version = cluster.replica(name).status().await.unwrap().data_version;
-        assert_eq!(version, old_version, "the data version rose too early");
+    roll(&mut cluster, &writer, None, &[]).await;
+    until_version(&cluster, RELEASED_VERSION, "you can roll back").await;
+    roll(&mut cluster, &writer, Some(&old), &[]).await;
+    roll(&mut cluster, &writer, None, &["cluster.upgrade_after=1s"]).await;
+    until_version(&cluster, NEWEST_VERSION, "").await;
+    writer.until_more_files().await;
+    for store in &mut stores {
+        assert_eq!(store.stop().await, Some(0));
+        store.set_program(&binary("store"));
+        store.start_again().await;
+        writer.until_more_files().await;
     }
-    // Until the version rises, the old program can be started again.
-    restart(&mut cluster, &names[1], true, Some(old)).await;
-    load.until_acknowledged(20, &cluster.names()).await;
-    let is_older = old_version < NEWEST_VERSION;
-    if is_older {
-        let reason = until("the new programs wait for the old one", async || {
-            let status = cluster.replica(&names[0]).status().await.ok()?;
-            status
-                .upgrade
-                .filter(|reason| reason.contains("start the new program"))
-        });
-        assert!(reason.await.contains(&names[1]));
+    let files = writer.stop().await;
+    assert_files_are_read(&http, &gateway, &files[..3]).await;
+    assert_eq!(gateway.stop().await, Some(0));
+    let mut gateway = TestGateway::start(&binary("gateway"), &endpoints, &[]).await;
+    assert_files_are_read(&http, &gateway, &files).await;
+    assert_eq!(gateway.stop().await, Some(0));
+    for store in &mut stores {
+        assert_eq!(store.stop().await, Some(0));
     }
-    if old_version < CONDITIONAL_DELETION {
-        // The old replica could not apply this command.
-        let api = cluster.replica(&names[0]).rest();
-        let conditional = api
-            .http()
-            .delete(format!("{}/api/v1/files/any", api.base()))
-            .header("If-Match", "\"1\"");
-        let refused = conditional.send().await.unwrap().text().await.unwrap();
-        assert!(refused.contains("needs data version"), "{refused}");
-    }
-    restart(&mut cluster, &names[1], false, None).await;
-    until_version(&cluster, NEWEST_VERSION).await;
-    load.until_acknowledged(20, &cluster.names()).await;
-    let attempts = load.stop().await;
-    println!(
-        "the longest time without an acknowledged write was {:.2?}",
-        longest_gap(&attempts, began)
-    );
-    let acknowledged = attempts.iter().filter(|attempt| attempt.is_acknowledged());
-    let files: Vec<_> = acknowledged.map(|attempt| attempt.file.clone()).collect();
-    assert_all_registered(&cluster, &files).await;
 
-    // From now on, a program with an older data version refuses the data, and changes nothing.
-    let replica = cluster.replica_mut("c");
-    assert_eq!(replica.stop().await, Some(0));
-    replica.set_program(Some(old), &[]);
-    let dump = TempDir::new().unwrap();
-    let path = dump.path().join("dump");
-    let by_old = replica
-        .command(&["export", &format!("{}.old", path.display())])
-        .await;
-    assert_eq!(by_old.code, Some(if is_older { 2 } else { 0 }), "{by_old:?}");
-    replica.set_program(None, &[]);
-    let exported = replica.command(&["export", &path.display().to_string()]).await;
-    assert_eq!(exported.code, Some(0), "{exported:?}");
-    replica.start();
-    cluster.until_healthy().await;
-    if is_older {
-        let directories: Vec<_> = cluster.replicas().iter().map(TestReplica::data).collect();
-        let target = dump.path().join("data");
-        assert_rolls_back(
-            old,
-            &directories,
-            ("DATA_PATH", target.to_str().unwrap()),
-            &files[..20],
-        )
-        .await;
-    }
+    assert_release_refuses_the_data(&mut cluster, &old).await;
+    assert_backup_rolls_back(&cluster, &release, empty, &files[..3]).await;
     cluster.end().await;
 }
 
+async fn assert_release_refuses_the_data(cluster: &mut TestCluster, old: &Path) {
+    let replica = cluster.replica_mut("c");
+    assert_eq!(replica.stop().await, Some(0));
+    let directory = TempDir::new().unwrap();
+    let dump = directory.path().join("dump");
+    for (program, succeeds) in [(Some(old), false), (None, true)] {
+        replica.set_program(program, &[]);
+        let exported = replica.command(&["export", dump.to_str().unwrap()]).await;
+        assert_eq!(exported.code == Some(0), succeeds, "{exported:?}");
+    }
+    replica.start();
+    cluster.until_healthy().await;
+}
+
 /// Returns the backup before the upgrade, if a data directory has it.
-async fn upgrade_backup(data: &Path) -> Option<PathBuf> {
+pub(super) async fn upgrade_backup(data: &Path) -> Option<PathBuf> {
     let location = Some(data.join("backups")).filter(|location| location.exists())?;
     let backups = list(&[("BACKUP_LOCATION", location.to_str()?)]).await;
     let backup = backups
@@ -154,129 +206,75 @@ async fn upgrade_backup(data: &Path) -> Option<PathBuf> {
     Some(location.join(format!("{}.dump", backup["name"].as_str()?)))
 }
 
-/// Rolls back as the manual says, and reads files from before the upgrade.
-async fn assert_rolls_back(old: &Path, directories: &[&Path], target: (&str, &str), files: &[String]) {
-    let backups = join_all(directories.iter().map(|data| upgrade_backup(data))).await;
+/// Rolls back as the manual says, and finds files from before the upgrade.
+async fn assert_backup_rolls_back(
+    cluster: &TestCluster,
+    release: &Release,
+    target: (&str, &str),
+    files: &[String],
+) {
+    let replicas = cluster.replicas().iter();
+    let backups = join_all(replicas.map(|replica| upgrade_backup(replica.data()))).await;
     let backup = backups.into_iter().flatten().next().unwrap();
-    let imported = run_to_end(
-        old.to_str().unwrap(),
-        &["import", backup.to_str().unwrap()],
-        &[target],
-    )
-    .await;
-    assert_eq!(imported.code, Some(0), "{imported:?}");
-    let mut node = TestNode::start_program(old, &[target]).await;
+    import_with_release(release, &backup, target).await;
+    let mut node = TestNode::start_program(&release.program(), &[target]).await;
     for file in files {
-        assert_eq!(
-            node.rest().get(&format!("/api/v1/files/{file}")).await.status,
-            200,
-            "{file}"
-        );
+        let read = node.rest().get(&format!("/api/v1/files/{file}")).await;
+        assert_eq!(read.status, 200, "{file}: {read:?}");
     }
-    node.register_nodes(4).await;
-    assert_accepts_writes(&node).await;
     assert_eq!(node.stop().await, Some(0));
 }
 
-async fn assert_instances_upgrade(old: &Path) {
+async fn import_with_release(release: &Release, dump: &Path, target: (&str, &str)) {
+    let arguments = ["import", dump.to_str().unwrap()];
+    let imported = run_to_end(release.program().to_str().unwrap(), &arguments, &[target]).await;
+    assert_eq!(imported.code, Some(0), "{imported:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test upgrade"]
+async fn network_of_the_release_is_upgraded_and_rolled_back_under_writes() {
+    let empty = TempDir::new().unwrap();
+    assert_network_upgrades(None, ("DATA_PATH", empty.path().to_str().unwrap())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test upgrade"]
+async fn network_of_the_release_is_upgraded_and_rolled_back_under_writes_on_postgres() {
     let server = PostgresServer::start(&["fsync=off"]);
-    let url = server.url("upgrade");
-    let environment = |name: &'static str| [("DATABASE_URL", url.as_str()), ("REPLICA_NAME", name)];
-    let mut first = TestNode::start_program(old, &environment("first")).await;
-    let mut second = TestNode::start_program(old, &environment("second")).await;
-    first.register_nodes(4).await;
-    let version = || {
-        server
-            .sql("upgrade", "SELECT version FROM schema_version")
-            .unwrap()
-    };
-    let old_version = version();
-    let mut number = 0;
-    let mut files = Vec::new();
-    let mut write = async |nodes: [&TestNode; 2]| {
-        number += 1;
-        let apis: Vec<_> = ["one", "other"]
-            .into_iter()
-            .zip(nodes)
-            .map(|(name, node)| (name.to_owned(), node.rest()))
-            .collect();
-        let names: Vec<_> = apis.iter().map(|(name, _)| name.clone()).collect();
-        let load = Load::start(&format!("round-{number}"), &apis, 2);
-        load.until_acknowledged(20, &names).await;
-        let attempts = load.stop().await;
-        let failed = attempts.iter().find(|attempt| !attempt.is_acknowledged());
-        assert!(failed.is_none(), "a request failed: {failed:?}");
-        files.extend(attempts.into_iter().map(|attempt| attempt.file));
-    };
-    write([&first, &second]).await;
-    assert_eq!(second.stop().await, Some(0));
-    let settings = ["--set", "cluster.upgrade_after=3s"];
-    let mut second = TestNode::start_with(&environment("second"), &settings).await;
-    write([&first, &second]).await;
-    if old_version.trim() != NEWEST_VERSION.to_string() {
-        until("the new instance waits for the old one", async || {
-            let status = second.rest().get("/api/v1/cluster").await.body;
-            let reason = status["upgrade"].as_str()?;
-            reason.contains("start the new program on first").then_some(())
-        })
-        .await;
-    }
-    assert_eq!(version(), old_version);
-    first.kill().await;
-    let mut first = TestNode::start_with(&environment("first"), &settings).await;
-    until("the data version has risen", async || {
-        (version().trim() == NEWEST_VERSION.to_string()).then_some(())
-    })
-    .await;
-    write([&first, &second]).await;
-    for file in &files {
-        let read = first.rest().get(&format!("/api/v1/files/{file}")).await;
-        assert_eq!(read.status, 200, "{file}: {read:?}");
-    }
-    assert_eq!((first.stop().await, second.stop().await), (Some(0), Some(0)));
-    drop(Rows::exported(("DATABASE_URL", &url)).await);
-    if old_version != version() {
-        assert_rolls_back(
-            old,
-            &[first.data(), second.data()],
-            ("DATABASE_URL", &server.url("back")),
-            &files[..20],
-        )
-        .await;
-    }
+    assert_network_upgrades(Some(server.url("upgrade")), ("DATABASE_URL", &server.url("back"))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
-async fn cluster_of_a_release_is_upgraded_under_load() {
-    for release in prepared_releases() {
-        println!("Upgrading from {release}");
-        assert_cluster_upgrades(&release.program()).await;
-    }
+async fn release_opens_its_log_after_this_program_has_converted_it() {
+    let release = current_release();
+    let recorded = recorded_releases().last().unwrap();
+    let data = TempDir::new().unwrap();
+    let location = ("DATA_PATH", data.path().to_str().unwrap());
+    // The release moves its log to a journal only after its first start.
+    import_with_release(&release, recorded.read("export.dump").path(), location).await;
+    let database = data.path().join("coordinator.log.db");
+    assert!(database.exists());
+
+    let mut node = start(data.path()).await;
+    recorded.assert_same_answers(&node.rest()).await;
+    assert_accepts_writes(&node).await;
+    node.kill().await;
+    assert!(!database.exists());
+
+    let mut node = TestNode::start_program(&release.program(), &[location]).await;
+    assert_eq!(node.rest().get("/api/v1/files/added").await.status, 200);
+    assert_eq!(node.stop().await, Some(0));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "scripts/test upgrade"]
-async fn instances_of_a_release_are_upgraded_on_postgres() {
-    for release in prepared_releases() {
-        println!("Upgrading from {release}");
-        assert_instances_upgrade(&release.program()).await;
-    }
-}
-
-/// Starts on the data of the first release, and waits until its version has risen.
+/// Starts on the data of the first release, whose version rises before the replica is ready.
 async fn upgraded(settings: &[&str]) -> (TempDir, TestNode) {
     let root = recorded_releases().next().unwrap().unpack("stopped.tar");
     let data = root.path().join("data");
-    let node = TestNode::start_with(
-        &[("DATA_PATH", data.to_str().unwrap())],
-        &[&["--set=cluster.upgrade_after=0s"], settings].concat(),
-    )
-    .await;
-    until("the data version has risen", async || {
-        (node.rest().get("/api/v1/cluster").await.body["data_version"] == NEWEST_VERSION).then_some(())
-    })
-    .await;
+    let node = TestNode::start_with(&[("DATA_PATH", data.to_str().unwrap())], settings).await;
+    let status = node.rest().get("/api/v1/cluster").await;
+    assert_eq!(status.body["data_version"], NEWEST_VERSION);
     (root, node)
 }
 

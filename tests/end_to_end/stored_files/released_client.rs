@@ -1,25 +1,17 @@
 //! Released `file put` and `file get`, with today's coordinator and nodes.
 
 use std::fs;
-use std::path::PathBuf;
 
 use tokio::process::Command;
 
 use super::StorageNetwork;
+use crate::released::current_release;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
 async fn released_and_current_client_read_the_files_of_each_other() {
-    for release in ["d8539b9", "a5d3f2b", "6813734"] {
-        exchange_files(release).await;
-    }
-}
-
-async fn exchange_files(release: &str) {
     let network = StorageNetwork::start(3).await;
-    let program = PathBuf::from(std::env::var_os("RELEASED_DIR").unwrap())
-        .join(release)
-        .join("coordinator");
+    let program = current_release().program();
     let run = async |arguments: &[&str]| {
         let mut command = Command::new(&program);
         command.arg("file").args(arguments).current_dir(network.path(""));

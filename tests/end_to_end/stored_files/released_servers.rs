@@ -9,7 +9,7 @@ use tokio::process::Command;
 use zephyrfs_tests::{TestGateway, TestNode, TestStore, binary, run_to_end};
 
 use super::{StorageNetwork, random};
-use crate::released::complete_releases;
+use crate::released::current_release;
 
 /// Repair begins at once, but no node becomes inactive while it restarts.
 const SETTINGS: &str = "coordinator:
@@ -39,19 +39,17 @@ impl Programs {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
 async fn released_nodes_and_gateways_work_with_the_current_coordinator() {
-    for release in complete_releases() {
-        let released = Programs::found_by(|name| release.binary(name));
-        assert_versions_work_together(&Programs::found_by(binary), &released).await;
-    }
+    let release = current_release();
+    let released = Programs::found_by(|name| release.binary(name));
+    assert_versions_work_together(&Programs::found_by(binary), &released).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
 async fn current_nodes_and_gateways_work_with_a_released_coordinator() {
-    for release in complete_releases() {
-        let released = Programs::found_by(|name| release.binary(name));
-        assert_versions_work_together(&released, &Programs::found_by(binary)).await;
-    }
+    let release = current_release();
+    let released = Programs::found_by(|name| release.binary(name));
+    assert_versions_work_together(&released, &Programs::found_by(binary)).await;
 }
 
 /// Runs the coordinator of `main`, and all other programs in both versions.
@@ -174,18 +172,7 @@ async fn assert_http_upload_is_shared(
         .json(&json!({"id": id}));
     let link: Value = create_link.send().await.unwrap().json().await.unwrap();
     let path = link["path"].as_str().unwrap();
-    let mut url = format!("{}{path}", reading.http());
-    // A released gateway would not notice the withdrawal of such a link, so it must refuse it.
-    if link["link_id"].is_string() {
-        assert_eq!(http.get(&url).send().await.unwrap().status(), 403);
-        let own = http
-            .get(format!("{}{path}", writing.http()))
-            .send()
-            .await
-            .unwrap();
-        assert!(own.bytes().await.unwrap() == content);
-        url = format!("{}/files/{id}", reading.http());
-    }
+    let url = format!("{}{path}", reading.http());
     let get_range = http.get(url).header("Range", "bytes=1000000-4999999");
     let range = get_range.send().await.unwrap();
     assert_eq!(range.status(), 206, "{range:?}");

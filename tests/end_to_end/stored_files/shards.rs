@@ -4,7 +4,6 @@ use std::fs;
 use std::path::PathBuf;
 
 use serde_json::Value;
-use tokio::process::Command;
 use zephyrfs_tests::{TestGateway, TestStore, binary, until_ok};
 
 use super::{LONG_DELAYS, StorageNetwork, flip_bit};
@@ -215,20 +214,13 @@ async fn damaged_shards_are_made_again_and_too_few_yield_no_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "scripts/test upgrade"]
-async fn released_clients_and_nodes_get_whole_chunks_from_the_holders_of_shards() {
-    let released = |release: &str, program: &str| {
-        let directory = PathBuf::from(std::env::var_os("RELEASED_DIR").unwrap());
-        directory.join(release).join(program)
-    };
+async fn holder_of_a_shard_serves_the_whole_chunk() {
     let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
     let content = network.create("f", 2 * MIB);
     network.put("f", &["--chunk-size", "1MiB"]).await;
     network.until_layout((6, 0)).await;
-    let old = TestStore::start_program(&released("6813734", "store"), &network.urls(), &[]).await;
     network.ask("policy set / --data-shards 4").await;
     network.until_layout((0, 12)).await;
-    assert!(old.chunks().is_empty());
 
     let off: Vec<_> = network
         .data_shards()
@@ -239,34 +231,19 @@ async fn released_clients_and_nodes_get_whole_chunks_from_the_holders_of_shards(
     for holder in &off {
         network.stores[*holder].kill().await;
     }
-    for release in ["d8539b9", "a5d3f2b", "6813734"] {
-        let mut command = Command::new(released(release, "coordinator"));
-        command
-            .args(["file", "get", "f", "--to"])
-            .arg(network.path(release));
-        let read = command
-            .env("COORDINATOR_ENDPOINT", network.rest().base())
-            .output()
-            .await
-            .unwrap();
-        assert!(
-            read.status.success() && network.read(release) == content,
-            "{release}: {read:?}"
+    let holder = (0..6).find(|store| !off.contains(store)).unwrap();
+    for chunk in content.chunks(MIB) {
+        let url = format!(
+            "{}/chunks/{}",
+            network.stores[holder].address(),
+            blake3::hash(chunk)
         );
+        let read = network.http().get(url).send().await.unwrap();
+        assert_eq!(read.status(), 200, "{read:?}");
+        assert!(read.bytes().await.unwrap() == chunk);
     }
     for holder in off {
         network.stores[holder].start_again().await;
     }
-
-    // Only the released node can take over from a drained one.
-    network
-        .ask(&format!("node drain {}", network.stores[0].id()))
-        .await;
-    until_ok("the released node has whole copies", async || {
-        let names: Vec<_> = old.chunks().into_keys().collect();
-        assert!(!names.iter().any(|name| is_shard(name)));
-        (names.len() == 2).then_some(()).ok_or(format!("{names:?}"))
-    })
-    .await;
     network.end().await;
 }

@@ -29,7 +29,8 @@ impl ClusterOptions {
     }
 
     /// Uses the PostgreSQL database with this URL, if any, instead of Raft.
-    pub(crate) fn with_database(self, database: Option<String>) -> Self {
+    #[must_use]
+    pub fn with_database(self, database: Option<String>) -> Self {
         Self { database, ..self }
     }
 

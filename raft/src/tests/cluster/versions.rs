@@ -4,21 +4,19 @@ use std::time::Duration;
 
 use openraft::type_config::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
-use zephyrfs_core::command::{
-    ChangePolicy, ComposeFile, NodeStateChange, RecordConnectivity, RecordInventory, SetNodeState, Source,
-};
+use zephyrfs_core::command::RecordConnectivity;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::RequestId;
 use zephyrfs_core::row::Fingerprint;
 use zephyrfs_core::units::Millis;
 use zephyrfs_core::upgrade::UpgradeGate;
-use zephyrfs_core::{Command, Engine as _, Idempotency, Proposal, Usage};
+use zephyrfs_core::{Command, Engine as _, Idempotency, Proposal};
 
 use super::committed_log::CommittedLog;
 use super::each_seed;
 use super::simulation::{Crash, Simulation, random_below};
 use super::workload::{CallHistory, Client, WriteResult, register_nodes};
-use crate::tests::support::{file, node};
+use crate::tests::support::node;
 
 const LONG: Duration = Duration::from_secs(40);
 
@@ -68,50 +66,10 @@ async fn propose(sim: &mut Simulation, client: &mut Client, number: u128, comman
     }
 }
 
-/// Commands with the versions that they need: a new command, and new fields in existing ones.
-fn new_commands() -> [(Version, Proposal); 6] {
-    let policy = Command::ChangePolicy(ChangePolicy {
-        prefix: "other/".to_owned(),
-        copies: Some(Some(2)),
-        ..ChangePolicy::default()
-    });
-    let state = Command::SetNodeState(SetNodeState {
-        node: "n1".into(),
-        change: NodeStateChange::Activate,
-        missing: Usage {
-            copies: 1,
-            ..Usage::default()
-        },
-    });
-    let report = Command::RecordInventory(RecordInventory {
-        node: "n1".into(),
-        held: Vec::new(),
-        missing: Vec::new(),
-        removed: Vec::new(),
-        quarantine: Millis::new(1),
-        max_copies: 3,
-        order: None,
-        is_verified: true,
-    });
-    let source = file("other/a", 0).command;
-    let composition = Command::ComposeFile(ComposeFile {
-        keeps_attributes: true,
-        ..ComposeFile::new(
-            vec![Source::new("other/a".into())],
-            "other/b".into(),
-            Millis::new(1),
-        )
-    });
+/// Commands that the previous release lacks, with the versions that they need.
+fn new_commands() -> [(Version, Proposal); 1] {
     let connectivity = Command::RecordConnectivity(RecordConnectivity { reports: Vec::new() });
-    [
-        (Version(10), policy),
-        (Version(14), state),
-        (Version(15), report),
-        (Version::FIRST, source),
-        (Version(16), composition),
-        (Version(17), connectivity),
-    ]
-    .map(|(version, command)| {
+    [(Version(17), connectivity)].map(|(version, command)| {
         let key = Idempotency::new(
             format!("new in {version}"),
             Fingerprint::from_bytes([1; 32]),

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use zephyrfs_tests::{Rest, TestStore, until};
+use zephyrfs_tests::{Rest, until};
 
 use super::site::{Site, problem, trusted_by, until_logged};
-use crate::released::complete_releases;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_that_was_off_is_named_before_a_removal_and_catches_up_later() {
@@ -158,24 +157,19 @@ async fn replica_with_another_node_ca_is_not_ready_until_it_gets_the_right_one()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "scripts/test upgrade"]
-async fn folder_of_a_release_is_completed_and_its_nodes_limit_the_tolerance() {
-    let released = complete_releases()
-        .into_iter()
-        .find(|release| release.to_string().ends_with("6813734"))
-        .unwrap();
+async fn folder_without_a_recovery_key_is_completed() {
     let mut site = Site::new();
     let name = site.name(1);
+    // Leaves what `cluster init` wrote before 0.19.
     site.shell
         .ask(&format!(
-            "{} cluster init {}",
-            released.binary("coordinator").display(),
+            "coordinator cluster init {} && cd cluster && rm ca/cluster.json ca/node-ca.* */recovery.key && \
+             sed -i '/can_grow/d; /^backup:/,/recovery_key_file/d' {name}/config.yaml",
             site.addresses(&[1])
         ))
         .await;
     site.start(&[1]).await;
-    let invitation = site.shell.invite("--node older").await;
-    let mut store = TestStore::start_program(&released.binary("store"), &[], &["--join", &invitation]).await;
+    let store = site.join("node").await;
     site.until_succeeds("echo kept | coordinator file put - --id kept --durability 1")
         .await;
     site.until_status("a backup is missed", |status| {
@@ -195,18 +189,6 @@ async fn folder_of_a_release_is_completed_and_its_nodes_limit_the_tolerance() {
     site.kill(1).await;
     site.start(&[1]).await;
     site.add(&[2, 3]).await;
-    site.until_status("the node is named", |status| {
-        problem(status, "nodes_behind").is_some_and(|text| text.contains("older"))
-    })
-    .await;
-    site.until_succeeds(
-        "coordinator cluster status -o table | grep 'Failure tolerance  none, because storage nodes'",
-    )
-    .await;
-
-    store.kill().await;
-    store.set_program(&zephyrfs_tests::binary("store"));
-    store.start_again().await;
     site.until_backed_up(std::slice::from_ref(&store)).await;
     site.until_nodes_have_learned().await;
     site.kill(1).await;
