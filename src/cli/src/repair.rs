@@ -177,21 +177,14 @@ fn render_progress(status: &RepairRecord) -> String {
         .iter()
         .map(|(copies, chunks)| format!("{copies}: {chunks}"))
         .collect();
-    // Earlier versions, which list no problems, do not count while repair is stopped.
-    let caveat = if status.brake.is_some() && status.problems.is_none() {
-        "; the values below are from that time"
-    } else {
-        ""
-    };
     fields.extend([
         (
             "Last pass",
             format!(
-                "{} chunks in {:.1} s, ended {}{}",
+                "{} chunks in {:.1} s, ended {}",
                 pass.chunks,
                 pass.took_seconds,
                 display::text(&pass.ended),
-                caveat
             ),
         ),
         ("Chunks by copies", display::text(&by_copies.join(", "))),

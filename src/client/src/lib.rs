@@ -16,57 +16,43 @@
 //! # }
 //! ```
 
-mod access;
-pub mod agent;
-pub mod api;
-mod attempt;
-mod batches;
-mod cause;
-mod client;
-mod endpoint;
-mod error;
-mod exchange;
+mod catalog;
+mod content;
+mod get;
+mod local;
 #[doc(hidden)]
-pub mod failover;
-mod files;
-pub mod following;
-mod line;
-mod nodes;
-#[doc(hidden)]
-pub mod proofs;
-mod replicas;
-mod request;
-mod response;
-#[doc(hidden)]
-pub mod shards;
-mod stale;
-mod stall;
-mod stream;
-#[cfg(test)]
-mod tests;
-mod transport;
+pub mod proxy;
+mod put;
+mod report;
+mod rotation;
+mod stored_file;
+mod transfer;
 
-pub use access::Access;
-pub use api::Api;
-pub use cause::Cause;
-pub use client::{Client, get_once};
-pub use endpoint::{Endpoints, InvalidEndpoint};
-pub use error::{ClientError, SpoolError};
-pub use files::{
-    Change, CopyOptions, Exclusions, Files, FolderSummary, GetOptions, ListOptions, Listing, LocalFiles,
-    MAX_CHUNK, Moment, Outcome, PutOptions, ReadFiles, Report, RestoreOptions, StoreOptions, StoredFile,
-    StoredFiles, chunking, escape, proxy, read_key,
+pub use catalog::copy::CopyOptions;
+pub use catalog::key_usage::KeyUse;
+pub use catalog::listing::{FolderSummary, ListOptions, Listing};
+pub use catalog::restore::RestoreOptions;
+pub use content::keys::read_key;
+pub use content::names::escape;
+pub use content::{MAX_CHUNK, chunking};
+pub use local::get::{GetOptions, ReadFiles};
+pub use local::put::exclusions::Exclusions;
+pub use local::put::local_files::LocalFiles;
+pub use local::put::{PutOptions, StoredFiles};
+pub use put::options::StoreOptions;
+pub use report::{Change, Outcome, Report};
+pub use rotation::RotateOptions;
+pub use stored_file::StoredFile;
+pub use transfer::files::Files;
+#[doc(inline)]
+pub use zephyrfs_agent as agent;
+#[doc(inline)]
+pub use zephyrfs_api_client::{
+    Access, Api, ApiResponse, Cause, Client, ClientError, Download, Endpoints, Forwarding, IdempotencyKey,
+    InvalidEndpoint, InvalidKey, Moment, NodeClient, NodeError, Obstacle, RECEIPT, RECEIVED_BYTES, Request,
+    RetrySafety, SpoolError, StatusCode, Stream, Transport, TransportError, Url, VOUCHER, api, following,
+    get_once,
 };
-pub use files::{KeyUse, RotateOptions};
-#[doc(hidden)]
-pub use nodes::forwarding;
-pub use nodes::forwarding::Forwarding;
-pub use nodes::{Download, NodeClient, NodeError, Obstacle, RECEIPT, RECEIVED_BYTES, VOUCHER};
-pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};
-pub use reqwest::{StatusCode, Url};
-pub use response::ApiResponse;
-pub use stream::Stream;
-pub use transport::{Transport, TransportError};
 pub use zephyrfs_cipher::{CipherError, EncryptionKey};
 pub use zephyrfs_proto::rest;
 pub use zephyrfs_tls::{ClientFiles, CredentialArgs, Credentials, TlsError, Token};
@@ -75,3 +61,38 @@ pub use zephyrfs_tls::{ClientFiles, CredentialArgs, Credentials, TlsError, Token
 pub type ApiError = ClientError;
 /// Another name of [`ClientError`].
 pub type TransferError = ClientError;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn futures_are_send_and_invalid_options_are_rejected() {
+        let client = Client::new("http://unused.invalid".parse().unwrap(), "test");
+        let nodes = NodeClient::new("test", &ClientFiles::default(), None).unwrap();
+        let files = Files::new(Arc::new(client), nodes);
+        let _never_run: &dyn Send = &async {
+            files
+                .put(LocalFiles::find("a".as_ref(), None)?, &PutOptions::default())
+                .await?;
+            files.get("a", "a".as_ref(), &GetOptions::default()).await?;
+            files
+                .put_bytes("a", files.get_bytes("a").await?.into(), &PutOptions::default())
+                .await?;
+            files.restore("a", &RestoreOptions::default()).await?;
+            files.delete_folder("a", false).await?;
+            files.list("a", 1).await?;
+            files.delete("a").await
+        };
+        for (durability, chunk_size) in [(0, None), (1, Some(0)), (1, Some(MAX_CHUNK + 1))] {
+            let options = PutOptions {
+                durability,
+                chunk_size,
+            };
+            let result = files.put_bytes("a", "x".into(), &options).await;
+            assert!(matches!(result, Err(ClientError::Invalid(_))), "{result:?}");
+        }
+    }
+}

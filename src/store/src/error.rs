@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use zephyrfs_client::agent::LinksError;
+use zephyrfs_agent::LinksError;
 use zephyrfs_tls::TlsError;
 
 use crate::disk::DiskError;

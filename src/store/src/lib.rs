@@ -35,8 +35,8 @@ use axum::Router;
 use axum::http::Uri;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
-use zephyrfs_client::Transport;
-use zephyrfs_client::agent::{Links, SharedLinks};
+use zephyrfs_agent::{Links, SharedLinks};
+use zephyrfs_api_client::Transport;
 use zephyrfs_runtime::Random;
 
 use api::Gate;

@@ -242,7 +242,6 @@ fn stopped_repair_is_shown_and_released() {
         "2.0 KiB",
         "Unconfirmed",
         "37",
-        "from that time",
         "repair release",
     ] {
         assert!(shown.table().contains(expected), "{expected}: {shown:?}");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rand::RngExt as _;
-use zephyrfs_client::failover::pause_after;
+use zephyrfs_api_client::failover::pause_after;
 
 /// Upper limit of any backoff. It is longer than that of a real node, because one process retries for thousands.
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
@@ -47,7 +47,7 @@ impl Attempt {
 
 #[cfg(test)]
 mod tests {
-    use zephyrfs_client::failover::FIRST_PAUSE;
+    use zephyrfs_api_client::failover::FIRST_PAUSE;
 
     use super::{Attempt, MAX_BACKOFF};
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
-use zephyrfs_client::failover::{Connection, Lease, Setback};
+use zephyrfs_api_client::failover::{Connection, Lease, Setback};
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_tls::{Connector, CredentialArgs, Credentials, TlsError, Token};
 

@@ -3,7 +3,7 @@
 use std::error::Error as _;
 
 use tonic::{Code, Status, TimeoutExpired};
-use zephyrfs_client::failover::Setback;
+use zephyrfs_api_client::failover::Setback;
 
 use crate::client::endpoint::EndpointUri;
 use crate::measure::errors::ErrorKind;

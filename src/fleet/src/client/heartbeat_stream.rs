@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures::stream::unfold;
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Status, Streaming};
-use zephyrfs_client::failover::Lease;
+use zephyrfs_api_client::failover::Lease;
 use zephyrfs_proto::coordinator::heartbeat_result::Outcome;
 use zephyrfs_proto::coordinator::{
     HeartbeatResult, HeartbeatWindow, HeartbeatWindowAck, NodeHeartbeatRequest,

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{self, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
-use zephyrfs_client::agent::{Agent, Heartbeat, Node};
+use zephyrfs_agent::{Agent, Heartbeat, Node};
 use zephyrfs_proto::coordinator::{NodeHeartbeatRequest, RegisterNodeResponse, UpdateChunkLocationsRequest};
 use zephyrfs_proto::task::{DELETE, REPLICATE, Task};
 

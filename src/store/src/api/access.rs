@@ -11,7 +11,7 @@ use axum::http::HeaderMap;
 use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, TRANSFER_ENCODING};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use zephyrfs_client::agent::Storage as _;
+use zephyrfs_agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::{
     ChunkOperation, ChunkTicket, ClientInfo, Failures, Grant, NEEDS_TICKET, Permission, Subject,

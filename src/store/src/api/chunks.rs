@@ -16,9 +16,9 @@ use futures::stream::{once, try_unfold};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use http_range_header::{EndPosition, StartPosition, parse_range_header};
 use tokio::time::timeout;
-use zephyrfs_client::agent::Storage as _;
-use zephyrfs_client::proofs::{CHALLENGE, Challenge, PROVEN_RANGE, ProvenRange, Tree, TreeBuilder};
-use zephyrfs_client::{RECEIPT, RECEIVED_BYTES, VOUCHER};
+use zephyrfs_agent::Storage as _;
+use zephyrfs_api_client::proofs::{CHALLENGE, Challenge, PROVEN_RANGE, ProvenRange, Tree, TreeBuilder};
+use zephyrfs_api_client::{RECEIPT, RECEIVED_BYTES, VOUCHER};
 use zephyrfs_runtime::direct::Block;
 
 use super::error::ApiError;

@@ -2,7 +2,7 @@
 
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use zephyrfs_client::shards::SHARD;
+use zephyrfs_api_client::shards::SHARD;
 use zephyrfs_coding::Shard;
 
 use super::access::Denied;

@@ -15,9 +15,9 @@ use futures::future::join_all;
 use futures::stream::once;
 use tokio::time::timeout;
 use tonic::Status;
-use zephyrfs_client::agent::Storage as _;
-use zephyrfs_client::forwarding::{FORWARD_RATE, FORWARD_TO, MAX_PROBE, UNLIMITED, listed_nodes};
-use zephyrfs_client::{ClientError, NodeClient, NodeError};
+use zephyrfs_agent::Storage as _;
+use zephyrfs_api_client::forwarding::{FORWARD_RATE, FORWARD_TO, MAX_PROBE, UNLIMITED, listed_nodes};
+use zephyrfs_api_client::{ClientError, NodeClient, NodeError};
 use zephyrfs_proto::coordinator as wire;
 
 use super::chunks::{MAX_SILENCE, stream};

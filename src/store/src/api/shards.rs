@@ -9,8 +9,8 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use futures::{TryStreamExt as _, stream};
 use tokio::sync::OwnedSemaphorePermit;
-use zephyrfs_client::proofs::{CHALLENGE, Challenge};
-use zephyrfs_client::shards::{SHARD, ShardPart};
+use zephyrfs_api_client::proofs::{CHALLENGE, Challenge};
+use zephyrfs_api_client::shards::{SHARD, ShardPart};
 use zephyrfs_coding::Shard;
 
 use super::access::ticket_in;

@@ -5,7 +5,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use zephyrfs_client::proofs::Tree;
+use zephyrfs_api_client::proofs::Tree;
 
 use crate::chunk_id::ChunkId;
 
@@ -45,7 +45,7 @@ impl Trees {
 
 #[cfg(test)]
 mod tests {
-    use zephyrfs_client::proofs::TreeBuilder;
+    use zephyrfs_api_client::proofs::TreeBuilder;
 
     use super::{Arc, ChunkId, ENTRY_BYTES, MAX_BYTES, Trees};
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tonic::{Code, Status};
-use zephyrfs_client::agent::Storage as _;
+use zephyrfs_agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 
 use crate::node::Node;

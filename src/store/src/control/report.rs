@@ -6,7 +6,7 @@ use bytesize::ByteSize;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 use tonic::{Code, Status};
-use zephyrfs_client::agent::Storage as _;
+use zephyrfs_agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
 

@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Range;
 
 use blake3::Hasher;
-use zephyrfs_client::proofs::{Mismatch, ProofCheck, ProvenRange};
+use zephyrfs_api_client::proofs::{Mismatch, ProofCheck, ProvenRange};
 use zephyrfs_coding::Trailer;
 use zephyrfs_runtime::direct::Block;
 

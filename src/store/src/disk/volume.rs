@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
 use rand::RngExt as _;
-use zephyrfs_client::agent::SeenState;
+use zephyrfs_agent::SeenState;
 use zephyrfs_runtime::Random;
 
 use super::error::DiskError;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 use tokio::sync::watch;
-use zephyrfs_client::agent::SeenState;
+use zephyrfs_agent::SeenState;
 use zephyrfs_proto::capability::DiskFault;
 use zephyrfs_runtime::Random;
 use zephyrfs_runtime::direct::Block;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-use zephyrfs_client::agent::{Links, Storage as _};
+use zephyrfs_agent::{Links, Storage as _};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::following::BackupLabel;
 

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 use tonic::Status;
-use zephyrfs_client::NodeClient;
-use zephyrfs_client::agent::{LinksError, SharedLinks, Storage as _};
-use zephyrfs_client::following::{AddressBook, Learned};
+use zephyrfs_agent::{LinksError, SharedLinks, Storage as _};
+use zephyrfs_api_client::NodeClient;
+use zephyrfs_api_client::following::{AddressBook, Learned};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::following::{BackupLabel, MAX_REPORTED};
 use zephyrfs_runtime::{Throttle, clock};

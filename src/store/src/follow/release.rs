@@ -2,7 +2,7 @@
 
 use tokio::time::sleep;
 use tonic::Code;
-use zephyrfs_client::agent::Storage as _;
+use zephyrfs_agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 
 use super::LOG_INTERVAL;

@@ -12,7 +12,7 @@ use axum::http::Uri;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 use tonic::{Code, Status};
-use zephyrfs_client::agent::{Links, LinksError, SharedLinks};
+use zephyrfs_agent::{Links, LinksError, SharedLinks};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_server::program::block_in_place;
 use zephyrfs_tls::joined::{create_key, public_key, token_id_of};

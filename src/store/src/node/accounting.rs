@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
-use zephyrfs_client::agent::Storage as _;
+use zephyrfs_agent::Storage as _;
 use zephyrfs_runtime::panics::supervise;
 use zephyrfs_runtime::{Throttle, clock};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use blake3::Hash;
 use rand::RngExt as _;
-use zephyrfs_client::proofs::{Challenge, ProofCheck, ProvenRange};
-use zephyrfs_client::{NodeClient, NodeError};
+use zephyrfs_api_client::proofs::{Challenge, ProofCheck, ProvenRange};
+use zephyrfs_api_client::{NodeClient, NodeError};
 use zephyrfs_proto::task::{Source, Task};
 
 use super::Node;

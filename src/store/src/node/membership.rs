@@ -10,7 +10,7 @@ use futures::TryFutureExt as _;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
-use zephyrfs_client::agent::{self, Agent, Heartbeat, Storage as _, send_inventories, until_accepted};
+use zephyrfs_agent::{self as agent, Agent, Heartbeat, Storage as _, send_inventories, until_accepted};
 use zephyrfs_proto::capability::{self, DiskFault};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA, SEEN_IP_METADATA};

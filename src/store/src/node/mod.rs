@@ -27,7 +27,7 @@ use rand::RngExt;
 use tokio::sync::{Mutex, MutexGuard, Notify, watch};
 use tokio::time::{Instant, timeout};
 use tonic::Status;
-use zephyrfs_client::agent::{Confirmations, Links, Process, SharedLinks, Storage, Unconfirmed};
+use zephyrfs_agent::{Confirmations, Links, Process, SharedLinks, Storage, Unconfirmed};
 use zephyrfs_coding::{CodingError, Shard, strength};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::Source;
@@ -598,7 +598,7 @@ mod tests {
     use std::sync::atomic::Ordering;
 
     use axum::http::Uri;
-    use zephyrfs_client::agent::{Links, SharedLinks, Storage as _};
+    use zephyrfs_agent::{Links, SharedLinks, Storage as _};
     use zephyrfs_proto::coordinator::{ChunkDetails, GetChunkResponse};
     use zephyrfs_testkit::disks::Machine;
 

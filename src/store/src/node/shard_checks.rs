@@ -3,9 +3,9 @@
 use futures::future::join_all;
 use rand::RngExt as _;
 use tokio::time::timeout;
-use zephyrfs_client::agent::Storage as _;
-use zephyrfs_client::proofs::Challenge;
-use zephyrfs_client::shards::ShardPart;
+use zephyrfs_agent::Storage as _;
+use zephyrfs_api_client::proofs::Challenge;
+use zephyrfs_api_client::shards::ShardPart;
 use zephyrfs_coding::{
     CodingError, FINGERPRINT, Piece, Shard, are_consistent, false_pieces, recover, strength,
 };

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::stream::{self, try_unfold};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use zephyrfs_client::agent::Storage as _;
+use zephyrfs_agent::Storage as _;
 use zephyrfs_coding::{InvalidShard, Shard};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::{CUT, DELETE, REPLICATE, Task, VERIFY};

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use rand::RngExt as _;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
-use zephyrfs_client::agent::Storage as _;
+use zephyrfs_agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics::{blocking, supervise};
 

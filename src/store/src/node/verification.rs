@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
-use zephyrfs_client::agent::Storage as _;
-use zephyrfs_client::shards::ShardPart;
-use zephyrfs_client::{NodeClient, NodeError};
+use zephyrfs_agent::Storage as _;
+use zephyrfs_api_client::shards::ShardPart;
+use zephyrfs_api_client::{NodeClient, NodeError};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::{REPLICATE, Source, Task};
 

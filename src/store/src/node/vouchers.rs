@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use rand::RngExt as _;
-use zephyrfs_client::agent::{Storage as _, Unconfirmed};
+use zephyrfs_agent::{Storage as _, Unconfirmed};
 use zephyrfs_runtime::Random;
 use zephyrfs_tls::TicketKey;
 

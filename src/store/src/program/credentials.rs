@@ -1,7 +1,7 @@
 //! The identity of the node, and the callers that it admits.
 
 use axum::http::uri::{Scheme, Uri};
-use zephyrfs_client::NodeClient;
+use zephyrfs_api_client::NodeClient;
 use zephyrfs_runtime::panics::blocking;
 use zephyrfs_tls::{Certificates, Credentials, Role, Subject, TlsFiles, Usage};
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
-use zephyrfs_client::agent::SharedLinks;
+use zephyrfs_agent::SharedLinks;
 use zephyrfs_relay::{NodeIdentity, Tunnels};
 use zephyrfs_runtime::Random;
 use zephyrfs_server::logging::Log;

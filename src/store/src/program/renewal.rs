@@ -2,7 +2,7 @@
 
 use axum::http::Uri;
 use tokio::sync::watch;
-use zephyrfs_client::agent::{Links, SharedLinks};
+use zephyrfs_agent::{Links, SharedLinks};
 use zephyrfs_server::CertificateReloader;
 use zephyrfs_tls::joined::EXPIRY_CAPABILITY;
 use zephyrfs_tls::{Certificates, Credentials};

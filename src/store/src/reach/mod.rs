@@ -11,7 +11,7 @@ use futures::future::join_all;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
-use zephyrfs_client::agent::SharedLinks;
+use zephyrfs_agent::SharedLinks;
 use zephyrfs_relay::{DEFAULT_PORT, Tunnels};
 use zephyrfs_runtime::interfaces::Interfaces;
 use zephyrfs_runtime::{Throttle, clock};

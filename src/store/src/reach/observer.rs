@@ -8,7 +8,7 @@ use axum::http::Uri;
 use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
-use zephyrfs_client::agent::{Links, SharedLinks};
+use zephyrfs_agent::{Links, SharedLinks};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::{Connector, Credentials, unverified};
 

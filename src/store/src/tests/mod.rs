@@ -17,7 +17,7 @@ use std::time::Duration;
 use axum::http::{Request, Response};
 use futures::future::{self, BoxFuture};
 use tonic::body::Body;
-use zephyrfs_client::{Transport, TransportError};
+use zephyrfs_api_client::{Transport, TransportError};
 use zephyrfs_runtime::Random;
 use zephyrfs_testkit::disks::Machine;
 

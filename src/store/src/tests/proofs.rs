@@ -4,7 +4,7 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, Response, StatusCode};
 use tonic::codegen::Service as _;
-use zephyrfs_client::proofs::{CHALLENGE, Challenge, PROVEN_RANGE, ProofCheck, ProvenRange};
+use zephyrfs_api_client::proofs::{CHALLENGE, Challenge, PROVEN_RANGE, ProofCheck, ProvenRange};
 use zephyrfs_testkit::disks::Machine;
 
 use super::uploads::api_of;

@@ -9,7 +9,7 @@ use axum::routing::post;
 use futures::future::{BoxFuture, join_all, pending};
 use tonic::body::Body;
 use tonic::codegen::Service as _;
-use zephyrfs_client::{NodeClient, NodeError, Transport, TransportError};
+use zephyrfs_api_client::{NodeClient, NodeError, Transport, TransportError};
 use zephyrfs_testkit::disks::Machine;
 
 use super::uploads::api_of;

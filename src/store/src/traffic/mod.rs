@@ -24,7 +24,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::timeout;
-use zephyrfs_client::{Download, NodeError};
+use zephyrfs_api_client::{Download, NodeError};
 use zephyrfs_proto::capability::{TRAFFIC_EXHAUSTED, TRAFFIC_RESERVE};
 
 use crate::Limits;

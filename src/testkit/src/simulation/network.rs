@@ -19,7 +19,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Status;
 use tonic::body::Body;
 use tower::ServiceExt as _;
-use zephyrfs_client::proofs::CHALLENGE;
+use zephyrfs_api_client::proofs::CHALLENGE;
 use zephyrfs_client::{Transport, TransportError};
 use zephyrfs_runtime::Random;
 use zephyrfs_tls::Dialed;

@@ -10,9 +10,9 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::Service as _;
-use zephyrfs_client::agent::{Links, SharedLinks};
-use zephyrfs_client::proofs::{CHALLENGE, Challenge, PROVEN_RANGE};
-use zephyrfs_client::{Transport, TransportError};
+use zephyrfs_agent::{Links, SharedLinks};
+use zephyrfs_api_client::proofs::{CHALLENGE, Challenge, PROVEN_RANGE};
+use zephyrfs_api_client::{Transport, TransportError};
 use zephyrfs_proto::task::{Source, Task, VERIFY};
 use zephyrfs_testkit::disks::Machine;
 

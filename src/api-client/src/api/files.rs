@@ -1,0 +1,227 @@
+//! Routes for stored files, their history and their chunks.
+
+use reqwest::header::{HeaderValue, IF_MATCH, InvalidHeaderValue};
+use serde_json::Value;
+use zephyrfs_proto::coordinator::{
+    DeletedFile, FileRecord, FileSummary, FindChunksRequest, FindChunksResponse, IssueTicketsRequest,
+    IssueTicketsResponse, ListFolderResponse, PurgeVersionsRequest, PurgeVersionsResponse,
+    RestoreFileRequest, RestoreFileResponse,
+};
+use zephyrfs_proto::rest::{ChunkDetails, CorsRules, FileAccess, GetFileInfoResponse, List, Success};
+
+use super::{Api, ApiCall, Pages};
+use crate::{ClientError, Moment, Request, RetrySafety};
+
+/// A version of a file other than the current one.
+#[derive(Debug, Clone, Copy)]
+pub enum FileVersion<'v> {
+    /// The version of a moment in the file's history.
+    At(&'v Moment),
+    /// The content of the unfinished upload with this id.
+    Upload(&'v str),
+}
+
+/// The entries that [`Api::folder`] lists.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct FolderQuery<'q> {
+    /// The start of their ids.
+    pub prefix: &'q str,
+    /// List only the entry whose id is the prefix.
+    pub exact: bool,
+    /// Sum up the ids that contain this text after the prefix as folders. If it is empty, all entries are listed.
+    pub delimiter: &'q str,
+    /// List only what sorts after this id.
+    pub start_after: &'q str,
+    /// List the entries of this moment.
+    pub at: Option<&'q Moment>,
+    /// For an id that had no version at that moment, list its next one.
+    pub with_later: bool,
+    /// Name the subfolders and files whose history is incomplete, and list the rest.
+    pub skip_unknown: bool,
+    /// Count the files and the bytes of each folder.
+    pub with_sizes: bool,
+    /// Count the copies of each file.
+    pub with_copies: bool,
+}
+
+/// A list that [`Api::forward_page`] can read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FileList {
+    /// That of [`Api::folder`].
+    Folder,
+    /// That of [`Api::deleted_files`].
+    Deleted,
+    /// That of [`Api::check_files`].
+    Health,
+}
+
+impl Api {
+    /// Returns a file with its chunks; `None` if it does not exist.
+    pub async fn file(&self, id: &str) -> Result<Option<FileRecord>, ClientError> {
+        let found = self.file_info(id).optional().await?;
+        Ok(found.and_then(|found| found.file_info))
+    }
+
+    /// Returns a file with its chunks.
+    pub fn file_info<'r>(&self, id: &'r str) -> ApiCall<'r, GetFileInfoResponse> {
+        ApiCall::long(self, Request::get(["files", id]))
+    }
+
+    /// Like [`Self::file_info`], with the nodes and tickets for the first chunk.
+    #[doc(hidden)]
+    pub fn file_access<'r>(&self, id: &'r str) -> ApiCall<'r, FileAccess> {
+        ApiCall::long(self, Request::get(["files", id, "access"]))
+    }
+
+    /// Returns a file that its policy makes public, with the nodes and tickets for its first chunk, or only for the given one.
+    pub fn public_file<'r>(&self, id: &'r str, chunk_id: Option<&str>) -> ApiCall<'r, FileAccess> {
+        let request = Request::get(["public-files", id]);
+        match chunk_id {
+            Some(chunk_id) => ApiCall::long(self, request.query("chunk_id", chunk_id.to_owned())),
+            None => ApiCall::long(self, request),
+        }
+    }
+
+    /// Returns the CORS rules of a bucket.
+    pub fn cors_rules<'r>(&self, bucket: &'r str) -> ApiCall<'r, CorsRules> {
+        self.call(Request::get(["cors-rules", bucket]))
+    }
+
+    /// Returns a file without its chunks; `None` if it does not exist. This uses the route of [`Self::folder`].
+    pub async fn file_summary(&self, id: &str) -> Result<Option<FileSummary>, ClientError> {
+        self.first_in_folder(&FolderQuery {
+            prefix: id,
+            exact: true,
+            ..FolderQuery::default()
+        })
+        .await
+    }
+
+    /// Returns the first entry that [`Self::folder`] lists, with a single request.
+    pub async fn first_in_folder(&self, query: &FolderQuery<'_>) -> Result<Option<FileSummary>, ClientError> {
+        let page = self.folder(query).with_page_size(1).next_page().await?;
+        let entry = page.and_then(|mut page| page.items.pop());
+        Ok(entry.and_then(|entry| entry.file))
+    }
+
+    /// Returns an earlier or an unfinished version of a file, with its chunks.
+    pub fn file_version(&self, id: &str, version: FileVersion<'_>) -> ApiCall<'static, GetFileInfoResponse> {
+        let request = Request::get(["file-version"]).query("id", id);
+        let request = match version {
+            FileVersion::At(moment) => moment.add_to(request),
+            FileVersion::Upload(upload_id) => request.query("upload_id", upload_id),
+        };
+        ApiCall::long(self, request)
+    }
+
+    /// Lists the regular files whose ids start with `prefix`.
+    pub fn files(&self, prefix: &str) -> Pages<List<FileSummary>> {
+        Pages::new(self, Request::get(["files"])).with_prefix(prefix)
+    }
+
+    /// Like [`Self::files`], with links and the entries of folders.
+    pub fn entries(&self, prefix: &str) -> Pages<List<FileSummary>> {
+        self.files(prefix).with_filter("all_kinds", "true")
+    }
+
+    /// Lists a folder. Unlike [`Self::entries`], this can sum up subfolders and look into the past.
+    pub fn folder(&self, query: &FolderQuery<'_>) -> Pages<ListFolderResponse> {
+        let mut request = Request::get(["folder"])
+            .query("prefix", query.prefix)
+            .flag("exact", query.exact)
+            .flag("with_later", query.with_later)
+            .flag("skip_unknown", query.skip_unknown)
+            .flag("with_sizes", query.with_sizes)
+            .flag("with_copies", query.with_copies);
+        if !query.delimiter.is_empty() {
+            request = request.query("delimiter", query.delimiter);
+        }
+        if !query.start_after.is_empty() {
+            request = request.query("start_after", query.start_after);
+        }
+        if let Some(moment) = query.at {
+            request = moment.add_to(request);
+        }
+        Pages::new(self, request)
+    }
+
+    /// Returns one page of a list to a proxy, which passes on the query parameters of its own caller. The coordinator checks them.
+    pub fn forward_page(
+        &self,
+        list: FileList,
+        parameters: Vec<(&'static str, String)>,
+    ) -> ApiCall<'static, Value> {
+        let route = match list {
+            FileList::Folder => "folder",
+            FileList::Deleted => "deleted-files",
+            FileList::Health => "fsck",
+        };
+        let request = Request {
+            query: parameters,
+            ..Request::get([route])
+        };
+        ApiCall::long(self, request)
+    }
+
+    /// Deletes a file. It can be restored for a while.
+    pub fn delete_file<'r>(&self, id: &'r str) -> ApiCall<'r, Success> {
+        self.call(Request::delete(["files", id], self.new_key()))
+    }
+
+    /// Deletes a file if it has this hash. Otherwise the call fails with status 412.
+    ///
+    /// # Errors
+    /// If the hash does not fit in a header.
+    pub fn delete_file_with_hash<'r>(
+        &self,
+        id: &'r str,
+        hash: &str,
+    ) -> Result<ApiCall<'r, Success>, InvalidHeaderValue> {
+        let condition = HeaderValue::try_from(format!("\"{hash}\""))?;
+        let deletion = self.delete_file(id);
+        Ok(deletion.map_request(|request| request.header(IF_MATCH, condition)))
+    }
+
+    /// Deletes a file if it exists. This needs no idempotency key, because the caller does not learn whether it existed.
+    pub async fn discard_file(&self, id: &str) -> Result<(), ClientError> {
+        let deletion = self.delete_file(id).with_retry_safety(RetrySafety::Idempotent);
+        deletion.optional().await?;
+        Ok(())
+    }
+
+    /// Lists the deleted and replaced versions of the files whose ids start with `prefix`.
+    pub fn deleted_files(&self, prefix: &str) -> Pages<List<DeletedFile>> {
+        Pages::new(self, Request::get(["deleted-files"])).with_prefix(prefix)
+    }
+
+    /// Like [`Self::deleted_files`], with the versions that differ from the next one only in their attributes.
+    pub fn all_versions(&self, prefix: &str) -> Pages<List<DeletedFile>> {
+        self.deleted_files(prefix).with_filter("with_updates", "true")
+    }
+
+    /// Discards the content of all deleted and replaced versions of a file.
+    pub fn purge_versions(&self, request: &PurgeVersionsRequest) -> ApiCall<'static, PurgeVersionsResponse> {
+        self.post(&["deleted-files", "purge"], request, RetrySafety::Idempotent)
+    }
+
+    /// Makes a deleted or replaced version current again.
+    pub fn restore_file(&self, version: &RestoreFileRequest) -> ApiCall<'static, RestoreFileResponse> {
+        self.post(&["deleted-files", "restore"], version, self.new_key())
+    }
+
+    /// Returns a chunk with its nodes.
+    pub fn chunk<'r>(&self, id: &'r str) -> ApiCall<'r, ChunkDetails> {
+        self.get(&["chunks", id])
+    }
+
+    /// Returns the nodes of several chunks.
+    pub fn find_chunks(&self, chunks: &FindChunksRequest) -> ApiCall<'static, FindChunksResponse> {
+        self.post(&["chunk-locations"], chunks, RetrySafety::ReadOnly)
+    }
+
+    /// Returns tickets, with which storage nodes permit transfers of chunks.
+    pub fn issue_tickets(&self, chunks: &IssueTicketsRequest) -> ApiCall<'static, IssueTicketsResponse> {
+        self.post(&["tickets"], chunks, RetrySafety::ReadOnly)
+    }
+}

@@ -1,0 +1,87 @@
+//! Routes that create files: uploads, compositions and registrations.
+
+use zephyrfs_proto::coordinator::{
+    AbortUploadRequest, BeginUploadsRequest, BeginUploadsResponse, CommitUploadsRequest,
+    CommitUploadsResponse, ComposeFileRequest, ComposeFileResponse, UploadLimits, UploadSummary,
+};
+use zephyrfs_proto::rest::{
+    BeginCheckedUploadRequest, BeginCheckedUploadResponse, List, RegisterFileRequest, RegisterFileResponse,
+    Success,
+};
+
+use super::{Api, ApiCall, Pages};
+use crate::{ClientError, Request, RetrySafety};
+
+/// The response to a request for several files, each of which has its own result.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Batch<T> {
+    /// The decoded response.
+    pub response: T,
+    /// The endpoint that sent it.
+    pub url: String,
+    /// An earlier attempt may have taken effect, whatever this response says about single files.
+    pub follows_unknown_outcome: bool,
+}
+
+impl Api {
+    /// Returns the limits of uploads. With an id, they include the quota and the policy of that file.
+    pub fn upload_limits(&self, id: Option<&str>) -> ApiCall<'static, UploadLimits> {
+        self.call(Request::get(["uploads", "limits"]).optional_query("id", id))
+    }
+
+    /// Begins or renews uploads, and returns the nodes for their chunks.
+    pub async fn begin_uploads(
+        &self,
+        uploads: &BeginUploadsRequest,
+    ) -> Result<Batch<BeginUploadsResponse>, ClientError> {
+        self.post(&["uploads"], uploads, RetrySafety::Idempotent)
+            .batch()
+            .await
+    }
+
+    /// Begins an upload if its checks pass.
+    #[doc(hidden)]
+    pub fn begin_checked_upload(
+        &self,
+        upload: &BeginCheckedUploadRequest,
+    ) -> ApiCall<'static, BeginCheckedUploadResponse> {
+        // It can be repeated and changes no file, so a failure leaves no outcome in doubt.
+        self.post(&["uploads", "checked"], upload, RetrySafety::ReadOnly)
+    }
+
+    /// Makes uploads the current versions of their files.
+    pub async fn commit_uploads(
+        &self,
+        uploads: &CommitUploadsRequest,
+    ) -> Result<Batch<CommitUploadsResponse>, ClientError> {
+        self.post(&["uploads", "commit"], uploads, self.new_key())
+            .batch()
+            .await
+    }
+
+    /// Ends an upload. A retry can find it ended already, and then fails with status 404.
+    pub fn abort_upload(&self, upload: &AbortUploadRequest) -> ApiCall<'static, Success> {
+        self.post(&["uploads", "abort"], upload, RetrySafety::Idempotent)
+    }
+
+    /// Like [`Self::abort_upload`], with an idempotency key: a retry reports the result of the first attempt.
+    pub fn abort_upload_once(&self, upload: &AbortUploadRequest) -> ApiCall<'static, Success> {
+        self.abort_upload(upload).with_retry_safety(self.new_key())
+    }
+
+    /// Lists the unfinished uploads of the files whose ids start with `prefix`.
+    pub fn uploads(&self, prefix: &str) -> Pages<List<UploadSummary>> {
+        Pages::new(self, Request::get(["uploads"])).with_prefix(prefix)
+    }
+
+    /// Copies, moves or joins files.
+    pub fn compose(&self, composition: &ComposeFileRequest) -> ApiCall<'static, ComposeFileResponse> {
+        self.post(&["compositions"], composition, self.new_key())
+    }
+
+    /// Registers a file whose chunks the caller sends to the nodes afterwards.
+    pub fn register_file(&self, file: &RegisterFileRequest) -> ApiCall<'static, RegisterFileResponse> {
+        self.post(&["files", "register"], file, self.new_key())
+    }
+}

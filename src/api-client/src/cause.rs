@@ -1,0 +1,82 @@
+//! Machine-readable causes of failures.
+
+use tonic::{Code, Status};
+use zephyrfs_proto::coordinator::Refusal;
+use zephyrfs_proto::rest::ErrorBody;
+
+/// The reason for a failure, in the cases where its status does not tell a caller enough.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Cause {
+    /// A write was sent but not confirmed. It may have taken effect.
+    UnknownOutcome,
+    /// The replica has too much work. Nothing was changed.
+    Overloaded,
+    /// The coordinator is too old to have the route or the RPC.
+    UnknownRoute,
+    /// The upload was aborted or has expired, or an equal one was committed.
+    UploadNotFound,
+    /// A chunk has too few confirmed copies.
+    TooFewCopies,
+    /// The caller has not proved that it had the content of a chunk.
+    ReceiptMissing,
+    /// No storage node is in service for a chunk. That can end without an operator.
+    NoActiveNodes,
+    /// Storage nodes are in service, but too full for a chunk.
+    NodesFull,
+    /// Every node that could take a chunk is still deleting an old copy of it.
+    ChunkBeingDeleted,
+    /// The replica no longer has the changes that a watch needs next.
+    WatchTooOld,
+    /// A gRPC request exceeds `grpc.max_message_size`.
+    MessageTooLarge,
+    /// The server refused the client's certificate, because it was revoked.
+    CertificateRevoked,
+    /// The server speaks only HTTP/2, as the gRPC port does.
+    GrpcPort,
+    /// The server refused the client's certificate, because it has expired or is not valid yet.
+    CertificateExpired,
+    /// The storage nodes stayed busy until the timeout.
+    NodesBusy,
+}
+
+impl Cause {
+    /// Returns the cause for which one file of a batch was refused.
+    pub fn of_refusal(refusal: &Refusal) -> Option<Self> {
+        Self::named(&refusal.cause).or_else(|| Self::named(&refusal.error))
+    }
+
+    /// Returns the cause for which the coordinator ended a watch.
+    pub fn of_error_event(event: &ErrorBody) -> Option<Self> {
+        Self::named(&event.error)
+    }
+
+    #[doc(hidden)]
+    pub fn of_grpc_status(status: &Status) -> Option<Self> {
+        match status.code() {
+            Code::Unimplemented => Some(Self::UnknownRoute),
+            // The gRPC library refuses such a message, and has only this text for it.
+            Code::ResourceExhausted if status.message().contains("message length too large") => {
+                Some(Self::MessageTooLarge)
+            }
+            _ => Self::named(status.metadata().get("cause")?.to_str().ok()?),
+        }
+    }
+
+    /// Reads one of the fixed names of the API.
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        match name {
+            "unknown outcome" => Some(Self::UnknownOutcome),
+            "overloaded" => Some(Self::Overloaded),
+            "not found" => Some(Self::UnknownRoute),
+            "upload not found" => Some(Self::UploadNotFound),
+            "too few copies" => Some(Self::TooFewCopies),
+            "receipt missing" => Some(Self::ReceiptMissing),
+            "no active nodes" => Some(Self::NoActiveNodes),
+            "nodes full" => Some(Self::NodesFull),
+            "chunk being deleted" => Some(Self::ChunkBeingDeleted),
+            "too old" => Some(Self::WatchTooOld),
+            _ => None,
+        }
+    }
+}

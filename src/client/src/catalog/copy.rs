@@ -1,0 +1,378 @@
+//! Copies and moves files without transferring their content.
+
+use futures::{StreamExt as _, stream};
+use zephyrfs_api_client::ClientError;
+use zephyrfs_cipher::key_id_of;
+use zephyrfs_proto::coordinator::ComposeFileRequest;
+
+use super::folders::{REQUESTS, prefix_of};
+use super::listing::{Version, Versions, When};
+use super::rules::moves::{MoveRules, Placement};
+use super::rules::names::Taken;
+use super::rules::policies::PolicyComparison;
+use crate::content::attributes::Kind;
+use crate::report::{Outcome, Report};
+use crate::transfer::Transfer;
+use crate::transfer::files::Files;
+
+/// Options for copying and moving files.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct CopyOptions {
+    /// The source may be a folder.
+    pub recursive: bool,
+    /// Replace existing files. They can be restored for a while.
+    pub overwrite: bool,
+    /// Change nothing, and report what would happen.
+    pub dry_run: bool,
+    /// First give the target the source's policies, and the protection that it inherits. This needs an operator. The source keeps
+    /// its policies, because they govern its history.
+    pub with_policies: bool,
+}
+
+/// One call.
+struct Copying<'c> {
+    transfer: Transfer,
+    options: &'c CopyOptions,
+    moves: bool,
+    is_folder: bool,
+    /// The starts of the old and the new ids.
+    source: String,
+    target: String,
+    existing: Versions,
+    taken: Taken,
+}
+
+impl Files {
+    /// Copies a file or a folder. `target` is its new id, or its new parent if only `target` ends with a slash. An empty
+    /// target is the top folder. Each file appears atomically, and repeating the call completes a folder.
+    ///
+    /// The files follow the policies of their new ids. The notices of the report name the settings that they lose.
+    ///
+    /// # Errors
+    /// `NotFound`, `Invalid`, `Refused` or the error of a request. The report has the failures of single files.
+    pub async fn copy(
+        &self,
+        source: &str,
+        target: &str,
+        options: &CopyOptions,
+    ) -> Result<Report, ClientError> {
+        self.place(source, target, options, false).await
+    }
+
+    /// Like [`Self::copy`], but each source disappears as its target appears. The history of the old id keeps the content.
+    ///
+    /// # Errors
+    /// As [`Self::copy`].
+    pub async fn rename(
+        &self,
+        source: &str,
+        target: &str,
+        options: &CopyOptions,
+    ) -> Result<Report, ClientError> {
+        self.place(source, target, options, true).await
+    }
+
+    async fn place(
+        &self,
+        source: &str,
+        target: &str,
+        options: &CopyOptions,
+        moves: bool,
+    ) -> Result<Report, ClientError> {
+        let transfer = Transfer::new(self);
+        let mut files = transfer.file_versions(source, When::Now).await?;
+        let is_folder = files.is_empty();
+        if is_folder {
+            files = transfer
+                .folder_versions(&prefix_of(source), When::Now)
+                .await?
+                .versions;
+        }
+        if files.is_empty() {
+            return Err(ClientError::NotFound(format!(
+                "there is no file or folder {source}"
+            )));
+        }
+        if is_folder && !options.recursive {
+            return Err(ClientError::Invalid(format!("{source} is a folder; add -r")));
+        }
+        let (source, target) = ids(source, target, is_folder)?;
+        let existing = if is_folder {
+            transfer.folder_versions(&target, When::Now).await?.versions
+        } else {
+            transfer.file_versions(&target, When::Now).await?
+        };
+        let mut taken = Taken::around(&transfer.api, std::slice::from_ref(&target)).await?;
+        taken.ids.extend(existing.keys().cloned());
+        let copying = Copying {
+            transfer,
+            options,
+            moves,
+            is_folder,
+            source,
+            target,
+            existing,
+            taken,
+        };
+        let notices = Box::pin(copying.settle_policies(&files)).await?;
+        let mut report = copying.run(files).await;
+        // Nothing is lost if nothing has arrived, but policies that were set stay.
+        if options.with_policies || report.failures.is_empty() || !report.changes.is_empty() {
+            report.notices = notices;
+        }
+        Ok(report)
+    }
+}
+
+/// Returns the starts of the old and the new ids. They do not depend on what exists at the target, so a repeated call means the same.
+fn ids(source: &str, target: &str, is_folder: bool) -> Result<(String, String), ClientError> {
+    let name = source.trim_end_matches('/').rsplit('/').next().unwrap_or(source);
+    // With a slash after both, as a shell completes them, the content of one folder goes into the other.
+    let keeps_name = (target.is_empty() || target.ends_with('/')) && !source.ends_with('/');
+    let target = if keeps_name {
+        format!("{target}{name}")
+    } else {
+        target.to_owned()
+    };
+    if !is_folder {
+        return Ok((source.to_owned(), target));
+    }
+    let source = prefix_of(source);
+    let target = if target.is_empty() {
+        target
+    } else {
+        prefix_of(&target)
+    };
+    if keeps_name && source == target {
+        return Err(ClientError::Invalid(format!(
+            "{name} is already in that folder; to name its content instead, write {source}"
+        )));
+    }
+    if source != target && target.starts_with(&source) {
+        return Err(ClientError::Invalid(format!(
+            "{target} is inside {source}; choose a target outside of it"
+        )));
+    }
+    Ok((source, target))
+}
+
+impl Copying<'_> {
+    fn new_id(&self, id: &str) -> String {
+        id.replacen(&self.source, &self.target, 1)
+    }
+
+    /// Takes the policies along if the options say so. Returns notices about that, and about the settings that are lost.
+    async fn settle_policies(&self, entries: &Versions) -> Result<Vec<String>, ClientError> {
+        if self.source == self.target {
+            return Ok(vec![
+                "the source and the target are the same, so nothing was changed".to_owned(),
+            ]);
+        }
+        let ids: Vec<&str> = entries.keys().map(String::as_str).collect();
+        let mut policies = PolicyComparison::read(&self.transfer.api, &self.source, &self.target).await?;
+        let mut notices = Vec::new();
+        if self.options.with_policies {
+            notices = self.set_policies(&mut policies, entries, &ids).await?;
+        }
+        let changes = policies.changes(&ids);
+        notices.extend(changes.iter().map(ToString::to_string));
+        if !changes.is_empty() && !self.options.with_policies {
+            let advice = "policies stay with their prefix; an operator can take them along with --with-policies, \
+                          or set them afterwards with `coordinator policy set`";
+            notices.push(advice.to_owned());
+        }
+        if self.options.with_policies && self.moves && policies.source_has_policy() {
+            notices.push(format!(
+                "the policies of {} stay too, because they govern its history; `coordinator policy remove` removes them",
+                self.source
+            ));
+        }
+        Ok(notices)
+    }
+
+    /// Gives the target the policies of the source. All checks come before the first change.
+    async fn set_policies(
+        &self,
+        policies: &mut PolicyComparison,
+        entries: &Versions,
+        ids: &[&str],
+    ) -> Result<Vec<String>, ClientError> {
+        let api = &self.transfer.api;
+        let planned = policies.plan(ids)?;
+        for (id, version) in entries {
+            let is_plain = version.kind == Kind::File && key_id_of(&version.hash).is_none();
+            if is_plain && policies.requires_encryption(&self.new_id(id)) {
+                return Err(ClientError::Refused(format!(
+                    "{id} is not encrypted, so the policy would refuse it at the target, and nothing was changed; \
+                     encrypt it first with `coordinator key rotate --include-plain`"
+                )));
+            }
+        }
+        for policy in &planned {
+            let prefix = &policy.prefix;
+            let reason = if prefix.is_empty() {
+                "cover all files"
+            } else if !self.is_folder {
+                "cover every id that begins with this file's id"
+            } else if policy.weakens_target
+                && (api.entries(prefix).has_items().await? || api.deleted_files(prefix).has_items().await?)
+            {
+                "reduce the protection of the files or versions that are already there"
+            } else {
+                continue;
+            };
+            return Err(ClientError::Refused(format!(
+                "the policy for the target ({policy}) would {reason}, so nothing was changed; \
+                 set it with `coordinator policy set` if that is intended, or choose another target"
+            )));
+        }
+
+        let verb = if self.options.dry_run { "would set" } else { "set" };
+        let mut notices = Vec::new();
+        for policy in &planned {
+            api.set_policy(&policy.request(self.options.dry_run)).await?;
+            notices.push(format!("{verb} the policy of {policy}"));
+        }
+        Ok(notices)
+    }
+
+    async fn run(&self, entries: Versions) -> Report {
+        let mut report = Report::default();
+        // Folders come last, so that an interrupted call leaves the source with all its attributes.
+        let (folders, files): (Vec<_>, Vec<_>) = entries
+            .into_iter()
+            .partition(|(_, version)| version.kind == Kind::Folder);
+        for entries in [files, folders] {
+            if !report.failures.is_empty() {
+                break;
+            }
+            let place = |(id, version): (String, Version)| async move {
+                let target = self.new_id(&id);
+                let result = self.place(&id, &target, &version).await;
+                (id, version.entry(target), result)
+            };
+            let results: Vec<_> = stream::iter(entries)
+                .map(place)
+                .buffer_unordered(REQUESTS)
+                .collect()
+                .await;
+            for (id, entry, result) in results {
+                match result {
+                    Ok(outcome) => report.record(vec![(entry, Ok(outcome))]),
+                    Err(error) => report.failures.push((id, error)),
+                }
+            }
+        }
+        report.sorted()
+    }
+
+    async fn place(&self, id: &str, target: &str, version: &Version) -> Result<Outcome, ClientError> {
+        let exists = || ClientError::Refused(format!("{target} exists; add --overwrite to replace it"));
+        if id == target {
+            return Ok(Outcome::Unchanged);
+        }
+        if target.is_empty() {
+            return self.drop_folder_entry(id, version).await;
+        }
+        if self.is_folder && target.starts_with(&self.source) {
+            return Err(ClientError::Invalid(format!(
+                "its new id {target} would be inside the source; use another folder in between"
+            )));
+        }
+        let existing = self.existing.get(target);
+        let replaced_size = existing.map_or(0, |old| old.size);
+        let rules = MoveRules::command_line(self.options.overwrite);
+        let may_replace = rules.may_replace(version.kind == Kind::Folder, replaced_size);
+        // A repeated copy of a folder skips the files that have arrived.
+        let skips_equal = self.is_folder && !self.moves && !self.options.overwrite;
+        let expected = match existing {
+            None => match self.taken.in_way_of(target) {
+                Some(clash) => return Err(clash.into()),
+                None => Outcome::New,
+            },
+            Some(old) if skips_equal && old.has_content_of(version) => return Ok(Outcome::Unchanged),
+            Some(_) if !may_replace => return Err(exists()),
+            Some(old) if old.has_content_of(version) => Outcome::Unchanged,
+            Some(_) => Outcome::Replaced,
+        };
+
+        let placement = Placement {
+            source: id,
+            target,
+            moves: self.moves,
+            may_replace,
+        };
+        if self.options.dry_run {
+            return self
+                .transfer
+                .rehearse(placement.request(), version.size, expected)
+                .await;
+        }
+        placement.carry_out(&self.transfer.api).await?.ok_or_else(exists)
+    }
+
+    /// Handles the entry of a folder whose content goes to the top. The top folder has no entry that it could become.
+    async fn drop_folder_entry(&self, id: &str, version: &Version) -> Result<Outcome, ClientError> {
+        if version.size > 0 {
+            return Err(ClientError::Refused(format!(
+                "{id} itself has content, which the top folder cannot take; choose another target"
+            )));
+        }
+        if self.moves && !self.options.dry_run {
+            self.transfer.api.delete_file(id).optional().await?;
+        }
+        Ok(Outcome::Skipped)
+    }
+}
+
+impl Transfer {
+    pub(crate) async fn compose(&self, request: &ComposeFileRequest) -> Result<Outcome, ClientError> {
+        let response = self.api.compose(request).await?;
+        Ok(Outcome::named(&response.outcome))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ids;
+
+    #[test]
+    fn slashes_decide_whether_the_source_keeps_its_name() {
+        for (source, target, is_folder, expected) in [
+            ("a/f", "b", false, ["a/f", "b"]),
+            ("a/f", "b/", false, ["a/f", "b/f"]),
+            ("a/f", "", false, ["a/f", "f"]),
+            ("a/d", "b", true, ["a/d/", "b/"]),
+            ("a/d", "b/", true, ["a/d/", "b/d/"]),
+            ("a/d/", "b/", true, ["a/d/", "b/"]),
+            ("a/d", "", true, ["a/d/", "d/"]),
+            ("a/d/", "", true, ["a/d/", ""]),
+            ("d/", "", true, ["d/", ""]),
+            ("d", "d", true, ["d/", "d/"]),
+            ("d", "d2", true, ["d/", "d2/"]),
+        ] {
+            let (old, new) = ids(source, target, is_folder).unwrap();
+            assert_eq!([old, new], expected, "{source} to {target}");
+        }
+    }
+
+    #[test]
+    fn folder_cannot_move_into_its_own_parent() {
+        for (source, target) in [("d", ""), ("a/d", "a/")] {
+            let error = ids(source, target, true).unwrap_err();
+            assert!(
+                error.to_string().contains("d is already in that folder"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn folder_cannot_move_into_itself() {
+        for target in ["d/", "d/e"] {
+            let error = ids("d", target, true).unwrap_err();
+            assert!(error.to_string().contains("is inside d/"), "{error}");
+        }
+    }
+}

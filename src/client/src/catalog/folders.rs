@@ -1,0 +1,145 @@
+//! The files of a folder: those whose ids start with its id and a slash.
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zephyrfs_api_client::ClientError;
+use zephyrfs_proto::coordinator::{AbortUploadRequest, FileSummary};
+
+use crate::content::attributes::Kind;
+use crate::report::{Outcome, Report};
+use crate::transfer::Transfer;
+use crate::transfer::files::Files;
+
+/// Requests that run at the same time.
+pub(crate) const REQUESTS: usize = 32;
+
+/// An entry of a folder.
+pub(crate) struct Entry {
+    pub(crate) id: String,
+    pub(crate) size: u64,
+    pub(crate) kind: Kind,
+}
+
+impl Entry {
+    pub(crate) fn of(file: FileSummary) -> Self {
+        Self {
+            size: file.file_size.unsigned_abs(),
+            kind: Kind::of(file.attributes.as_ref()),
+            id: file.file_id,
+        }
+    }
+}
+
+/// Returns the start of the ids in a folder.
+pub(crate) fn prefix_of(folder: &str) -> String {
+    format!("{}/", folder.trim_end_matches('/'))
+}
+
+impl Files {
+    /// Deletes a file. It can be [restored](Self::restore) for a while.
+    ///
+    /// # Errors
+    /// `NotFound` or the error of a request.
+    pub async fn delete(&self, id: &str) -> Result<(), ClientError> {
+        match self.api().delete_file(id).optional().await? {
+            Some(_) => Ok(()),
+            None => Err(no_file(id)),
+        }
+    }
+
+    /// Aborts all unfinished uploads of a file, and returns their number.
+    ///
+    /// # Errors
+    /// The error of a request.
+    pub async fn abort_uploads(&self, id: &str) -> Result<usize, ClientError> {
+        let api = Transfer::new(self).api;
+        let mut found = Vec::new();
+        let mut uploads = api.uploads(id).items();
+        while let Some(upload) = uploads.try_next().await? {
+            if upload.file.is_some_and(|file| file.file_id == id) {
+                found.push(AbortUploadRequest {
+                    file_id: id.to_owned(),
+                    upload_id: upload.upload_id,
+                });
+            }
+        }
+        for upload in &found {
+            api.abort_upload_once(upload).await?;
+        }
+        Ok(found.len())
+    }
+
+    /// Deletes a folder with everything in it, and a file with this id.
+    ///
+    /// # Errors
+    /// `NotFound` or the error of a request. The report has the failures of single files.
+    pub async fn delete_folder(&self, id: &str, dry_run: bool) -> Result<Report, ClientError> {
+        let transfer = Transfer::new(self);
+        let prefix = prefix_of(id);
+        let listed = transfer.api.entries(&prefix).items();
+        let mut entries: Vec<Entry> = listed.map_ok(Entry::of).try_collect().await?;
+        if id != prefix
+            && let Some(file) = transfer.api.file(id).await?
+        {
+            entries.push(Entry {
+                size: file.file_size.unsigned_abs(),
+                kind: Kind::of(file.attributes.as_ref()),
+                id: file.file_id,
+            });
+        }
+        if entries.is_empty() {
+            return Err(ClientError::NotFound(format!("there is no file or folder {id}")));
+        }
+        let mut report = Report::default();
+        transfer.delete_all(entries, dry_run, &mut report).await;
+        Ok(report.sorted())
+    }
+}
+
+pub(crate) fn no_file(id: &str) -> ClientError {
+    ClientError::NotFound(format!("there is no file {id}"))
+}
+
+pub(crate) fn count_files(entries: &[Entry]) -> usize {
+    entries.iter().filter(|entry| entry.kind != Kind::Folder).count()
+}
+
+impl Transfer {
+    /// Asks before most of the `stored` files of a folder are deleted.
+    pub(crate) fn confirm_deletion(
+        &self,
+        folder: &str,
+        doomed: &[Entry],
+        stored: usize,
+    ) -> Result<(), ClientError> {
+        let doomed = count_files(doomed);
+        if doomed > stored / 2 && !(self.files.confirm)(folder, doomed, stored) {
+            return Err(ClientError::Refused(
+                "the deletion was not confirmed, so nothing was changed".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Deletes entries. Those that are gone already count as deleted.
+    pub(crate) async fn delete_all(&self, entries: Vec<Entry>, dry_run: bool, report: &mut Report) {
+        let deleting = stream::iter(entries).map(|entry| async move {
+            if !dry_run && let Err(error) = self.api.delete_file(&entry.id).optional().await {
+                return (entry, Err(error));
+            }
+            (entry, Ok(Outcome::Deleted))
+        });
+        report.record(deleting.buffer_unordered(REQUESTS).collect().await);
+    }
+}
+
+impl Report {
+    pub(crate) fn record(&mut self, results: Vec<(Entry, Result<Outcome, ClientError>)>) {
+        for (entry, result) in results {
+            match result {
+                Ok(_) if entry.kind == Kind::Folder => {}
+                Ok(outcome) => self.add(entry.id, entry.size, outcome),
+                Err(error) => self.failures.push((entry.id, error)),
+            }
+        }
+    }
+}

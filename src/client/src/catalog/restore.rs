@@ -1,0 +1,211 @@
+//! Undeletes files by their latest versions. A moment is the job of [`history`](super::history).
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zephyrfs_api_client::{ClientError, Moment, StatusCode};
+use zephyrfs_proto::coordinator::RestoreFileRequest;
+
+use super::folders::{Entry, REQUESTS, prefix_of};
+use super::history::restoration;
+use super::rules::names::Taken;
+use crate::content::attributes::Kind;
+use crate::report::{Outcome, Report};
+use crate::transfer::Transfer;
+use crate::transfer::files::Files;
+
+/// Options for restoring deleted and replaced files.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// Version of a single file; by default the latest one.
+    pub version: Option<String>,
+    /// Undo the deletions and replacements since this time, as far as their versions are left.
+    pub since: Option<SystemTime>,
+    /// Like `since`, by the clock of the cluster.
+    pub within: Option<Duration>,
+    /// Produce the files of this moment with their attributes. Those whose history is incomplete stay, and fail. It implies `overwrite`.
+    pub at: Option<Moment>,
+    /// With `at`, delete the files that did not exist then.
+    pub delete: bool,
+    /// In a folder, also replace files that exist.
+    pub overwrite: bool,
+    /// Change nothing, and report what would happen.
+    pub dry_run: bool,
+}
+
+impl Files {
+    /// Restores a deleted or replaced file, or those of a folder. What a restored file replaces can be restored in turn. For a
+    /// folder, or with `since`, repeating the call does not undo it.
+    ///
+    /// # Errors
+    /// `NotFound` or the error of a request. The report has the failures of single files.
+    pub async fn restore(&self, id: &str, options: &RestoreOptions) -> Result<Report, ClientError> {
+        let transfer = &Transfer::new(self);
+        let mut options = options.clone();
+        let undo_since = options
+            .within
+            .map(Moment::Ago)
+            .or(options.since.map(Moment::Time));
+        if let Some(Moment::Version(version)) = &options.at {
+            options.version = Some(version.clone());
+        } else if let Some(moment) = &options.at {
+            return transfer.roll_back(id, moment, &options).await;
+        } else if let Some(moment) = undo_since
+            && options.version.is_none()
+        {
+            return transfer.roll_back(id, &moment, &options).await;
+        }
+        Self::undelete(transfer, id, &options).await
+    }
+
+    async fn undelete(
+        transfer: &Transfer,
+        id: &str,
+        options: &RestoreOptions,
+    ) -> Result<Report, ClientError> {
+        let mut versions = transfer.choose_versions(id, options).await?;
+        let is_single = versions
+            .first()
+            .is_some_and(|first| first.entry.id == id && first.entry.kind != Kind::Folder);
+        versions
+            .retain(|version| (version.entry.id == id && version.entry.kind != Kind::Folder) == is_single);
+        versions.retain(|version| is_single || !version.is_moved);
+        if versions.is_empty() {
+            return Err(ClientError::NotFound(format!(
+                "there is no such deleted version of a file or folder {id}"
+            )));
+        }
+        let root = if is_single { id.to_owned() } else { prefix_of(id) };
+        let mut existing = BTreeMap::new();
+        let mut entries = transfer.api.entries(&root).items();
+        while let Some(file) = entries.try_next().await? {
+            let current = CurrentFile {
+                created_at: file.created_at_millis,
+                is_restored: file.is_restored,
+            };
+            existing.insert(file.file_id, current);
+            if is_single {
+                break;
+            }
+        }
+        let mut taken = Taken::around(&transfer.api, &[root]).await?;
+        taken.ids.extend(existing.keys().cloned());
+
+        let mut report = Report::default();
+        let mut results = Vec::new();
+        let mut due = Vec::new();
+        for version in versions {
+            match existing.get(&version.entry.id) {
+                Some(current) if !is_single && version.is_undone_by(*current) => {
+                    results.push((version.entry, Ok(Outcome::Unchanged)));
+                }
+                Some(_) if !is_single && !options.overwrite => {
+                    results.push((version.entry, Ok(Outcome::Skipped)))
+                }
+                Some(_) => due.push((version, Outcome::Replaced)),
+                None => match taken.in_way_of(&version.entry.id) {
+                    None => {
+                        taken.ids.insert(version.entry.id.clone());
+                        due.push((version, Outcome::New));
+                    }
+                    Some(clash) if is_single => return Err(clash.into()),
+                    Some(_) if !options.overwrite => results.push((version.entry, Ok(Outcome::Skipped))),
+                    Some(clash) => report.failures.push((version.entry.id, clash.into())),
+                },
+            }
+        }
+        let restore = |(DeletedVersion { token, entry, .. }, expected): (DeletedVersion, Outcome)| async move {
+            let outcome = if options.dry_run {
+                transfer
+                    .rehearse(restoration(&entry.id, &token), entry.size, expected)
+                    .await
+            } else {
+                transfer
+                    .restore(&entry.id, token, is_single || options.overwrite)
+                    .await
+            };
+            (entry, outcome)
+        };
+        report.record(results);
+        let restoring = stream::iter(due).map(restore).buffer_unordered(REQUESTS);
+        report.record(restoring.collect().await);
+        Ok(report.sorted())
+    }
+}
+
+/// The file that a restore would replace.
+#[derive(Clone, Copy)]
+struct CurrentFile {
+    /// In Unix milliseconds.
+    created_at: i64,
+    is_restored: bool,
+}
+
+/// A deleted version of an entry.
+struct DeletedVersion {
+    token: String,
+    /// In Unix milliseconds.
+    created_at: i64,
+    is_moved: bool,
+    entry: Entry,
+}
+
+impl DeletedVersion {
+    /// Returns true if the current file is the result of an earlier restore, and this version is no better. Only a restore makes a
+    /// file older than its versions.
+    const fn is_undone_by(&self, current: CurrentFile) -> bool {
+        current.created_at < self.created_at || current.is_restored
+    }
+}
+
+impl Transfer {
+    /// Returns the latest version of each entry with this id or below it. Where they clash, the first one is meant.
+    async fn choose_versions(
+        &self,
+        id: &str,
+        options: &RestoreOptions,
+    ) -> Result<Vec<DeletedVersion>, ClientError> {
+        let mut chosen = BTreeMap::<String, DeletedVersion>::new();
+        let prefix = prefix_of(id);
+        // Without a named version, the previous content is meant, and not the previous attributes.
+        let listed = match options.version {
+            Some(_) => self.api.all_versions(id),
+            None => self.api.deleted_files(id),
+        };
+        let mut all_deleted = listed.items();
+        while let Some(deleted) = all_deleted.try_next().await? {
+            let file = deleted.file.unwrap_or_default();
+            let version = DeletedVersion {
+                token: deleted.version,
+                is_moved: deleted.is_moved,
+                created_at: file.created_at_millis,
+                entry: Entry::of(file),
+            };
+            let is_meant = match &options.version {
+                Some(wanted) => version.entry.id == id && version.token == *wanted,
+                None => version.entry.id == id || version.entry.id.starts_with(&prefix),
+            };
+            if is_meant {
+                chosen.insert(version.entry.id.clone(), version);
+            }
+        }
+        let mut versions: Vec<DeletedVersion> = chosen.into_values().collect();
+        versions.sort_by(|one, other| one.token.cmp(&other.token));
+        versions.reverse();
+        Ok(versions)
+    }
+
+    async fn restore(&self, id: &str, version: String, may_replace: bool) -> Result<Outcome, ClientError> {
+        let request = RestoreFileRequest {
+            file_id: id.to_owned(),
+            version,
+            replaces: if may_replace { None } else { Some(String::new()) },
+        };
+        match self.api.restore_file(&request).await {
+            Err(error) if error.status() == Some(StatusCode::PRECONDITION_FAILED) => Ok(Outcome::Skipped),
+            response => Ok(Outcome::named(&response?.outcome)),
+        }
+    }
+}

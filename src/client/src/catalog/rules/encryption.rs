@@ -1,0 +1,104 @@
+//! A writer without a key does not replace an encrypted file, or exchange it for plain ones, because the key was probably forgotten.
+//! A writer that only adds files beside encrypted ones, or that has another key, gets a notice.
+
+use zephyrfs_api_client::{ClientError, StatusCode};
+use zephyrfs_cipher::key_id_of;
+use zephyrfs_proto::coordinator::FileSummary;
+use zephyrfs_proto::rest::UploadChecks;
+
+use crate::transfer::Transfer;
+
+/// Returns true if a writer without a key must leave this file alone.
+pub fn is_encrypted(file: &FileSummary) -> bool {
+    key_id_of(&file.file_hash).is_some()
+}
+
+/// Refuses to replace this file if it is encrypted.
+pub(crate) fn require_plain(file: &FileSummary) -> Result<(), ClientError> {
+    if is_encrypted(file) {
+        return Err(ClientError::Refused(format!(
+            "{} is encrypted, so nothing was stored; add --encryption-key, or --allow-unencrypted to store plain content",
+            file.file_id
+        )));
+    }
+    Ok(())
+}
+
+/// Returns the refusal of a mirror that would delete this encrypted file, and store plain ones.
+pub(crate) fn refuse_exchange(id: &str) -> ClientError {
+    ClientError::Refused(format!(
+        "the mirror has no key, and would exchange encrypted files such as {id} for plain ones, so nothing was changed; \
+         add --encryption-key, or --allow-unencrypted to store plain content"
+    ))
+}
+
+/// The upload explains what is wrong with its id, and a caller may write an id without the right to list its folder.
+fn is_refused_lookup(error: &ClientError) -> bool {
+    error.is_forbidden() || error.status() == Some(StatusCode::BAD_REQUEST)
+}
+
+impl Transfer {
+    /// Refuses to replace the file with this id if it is encrypted.
+    pub(crate) async fn require_plain(&self, id: &str) -> Result<(), ClientError> {
+        // Unlike the list of a folder, this one never waits behind slow searches.
+        match self.api.entries(id).first().await {
+            Ok(Some(file)) if file.file_id == id => require_plain(&file),
+            Ok(_) => Ok(()),
+            Err(error) if is_refused_lookup(&error) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns a notice for the writer of new files in this file's folder, if the file needs a key that the writer lacks.
+    pub(crate) fn key_notice(&self, file: &FileSummary) -> Option<String> {
+        let needed = key_id_of(&file.file_hash)?;
+        let keys = &self.files.keys;
+        if keys.with_id(needed).is_some() {
+            return None;
+        }
+        let id = &file.file_id;
+        Some(match keys.for_writing() {
+            None => format!(
+                "the new files are not encrypted, unlike {id}; add --encryption-key, or --allow-unencrypted if that is intended"
+            ),
+            Some(key) => format!(
+                "this command encrypts with the key {}, but {id} was stored with the key {needed}; \
+                 check --encryption-key, and see `coordinator key files`",
+                key.id()
+            ),
+        })
+    }
+
+    /// Returns the [notice](Self::key_notice) for a new entry in a folder, judging by the folder's first files. If it has none
+    /// yet, the nearest folder around it decides.
+    pub(crate) async fn key_notice_for(&self, mut prefix: &str) -> Result<Option<String>, ClientError> {
+        let sample = loop {
+            let sample = match self
+                .api
+                .files(prefix)
+                .with_page_size(UploadChecks::KEY_SAMPLE)
+                .next_page()
+                .await
+            {
+                Ok(page) => page.map(|page| page.items).unwrap_or_default(),
+                Err(error) if is_refused_lookup(&error) => return Ok(None),
+                Err(error) => return Err(error),
+            };
+            match folder_of(prefix) {
+                Some(parent) if sample.is_empty() => prefix = parent,
+                _ => break sample,
+            }
+        };
+        // One encrypted subfolder among plain files says nothing about the folder itself.
+        let is_all_encrypted = sample.iter().all(is_encrypted);
+        let is_direct = |file: &FileSummary| folder_of(&file.file_id) == Some(prefix);
+        let mut telling = sample.iter().filter(|file| is_all_encrypted || is_direct(file));
+        Ok(telling.find_map(|file| self.key_notice(file)))
+    }
+}
+
+/// Returns the prefix of the folder that an entry is in; `None` for the top folder.
+pub(crate) fn folder_of(id: &str) -> Option<&str> {
+    let slash = id.trim_end_matches('/').rfind('/')?;
+    Some(&id[..=slash])
+}

@@ -1,0 +1,20 @@
+//! The rules that clients apply before they write. The coordinator knows only ids, and accepts all of these writes.
+//!
+//! | rule | command line and [`Files`](crate::Files) | browser | S3 |
+//! | --- | --- | --- | --- |
+//! | a path with an empty name, `.` or `..` | allowed | refused | allowed |
+//! | a file below a file | refused | refused if the folder is new | allowed |
+//! | a file with the name of a folder | refused | refused if it is new | allowed |
+//! | a move replaces a file | with `--overwrite` | never | has no moves |
+//! | a move replaces the entry of a folder | always | if the entry has no content | has no moves |
+//! | plain content replaces an encrypted file | with `--allow-unencrypted` | the same | the same |
+//! | a mirror exchanges encrypted files for plain ones | with `--allow-unencrypted` | has no mirrors | has no mirrors |
+//!
+//! A small upload skips the lookups of these rules if the coordinator's `UploadChecks` pass. A stricter rule needs a stricter check.
+
+pub(crate) mod encryption;
+pub(crate) mod moves;
+pub(crate) mod names;
+pub(crate) mod policies;
+#[cfg(test)]
+mod tests;

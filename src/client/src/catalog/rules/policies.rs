@@ -1,0 +1,558 @@
+//! A policy belongs to a prefix, so a file that is moved or copied follows the policies of its new id. This compares the two
+//! sides, and plans the policies that make them equal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use zephyrfs_api_client::{Api, ClientError};
+use zephyrfs_proto::coordinator::{FilePolicy, SetPolicyRequest};
+use zephyrfs_runtime::duration;
+
+const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
+
+/// The longest expiry that a policy can have. It stands for "never", because a policy cannot switch off an inherited expiry.
+const NEVER: u64 = 36_500 * DAY_MILLIS;
+
+/// The values of the setting `public`, from the weakest protection to the strongest.
+const PUBLIC: [&str; 3] = ["including-encrypted", "on", "off"];
+const PRIVATE: u64 = 2;
+
+/// A setting of a policy. Its value is a number: milliseconds, copies, shards, bytes, 1 for required encryption, or a position in [`PUBLIC`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Setting {
+    KeepDeleted,
+    Encryption,
+    Copies,
+    ExpireAfter,
+    Quota,
+    Public,
+    DataShards,
+}
+
+type Settings = BTreeMap<Setting, u64>;
+
+impl Setting {
+    const ALL: [Self; 7] = [
+        Self::KeepDeleted,
+        Self::Encryption,
+        Self::Copies,
+        Self::ExpireAfter,
+        Self::Quota,
+        Self::Public,
+        Self::DataShards,
+    ];
+
+    /// Returns true if files may be less safe with the new value. `None` is a default of the cluster that is not known.
+    fn weakens(self, old: Option<u64>, new: Option<u64>) -> bool {
+        match (old, new) {
+            _ if matches!(self, Self::Quota | Self::DataShards) => false,
+            (Some(old), Some(new)) => new < old,
+            (old, new) => old != new,
+        }
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::KeepDeleted => "the retention of deleted and replaced files",
+            Self::Encryption => "encryption",
+            Self::Copies => "the number of copies",
+            Self::ExpireAfter => "the expiry of files",
+            Self::Quota => "the quota",
+            Self::Public => "public access",
+            Self::DataShards => "the number of data shards",
+        }
+    }
+
+    fn text(self, value: Option<u64>) -> String {
+        match (self, value) {
+            (Self::ExpireAfter, Some(NEVER..)) => "never".to_owned(),
+            (Self::KeepDeleted | Self::ExpireAfter, Some(millis)) => span_text(millis),
+            (Self::Encryption, Some(0)) => "optional".to_owned(),
+            (Self::Encryption, Some(_)) => "required".to_owned(),
+            (Self::DataShards, Some(1)) => "1 (whole copies)".to_owned(),
+            (Self::Copies | Self::DataShards, Some(count)) => count.to_string(),
+            (Self::Quota, Some(bytes)) => format!("{bytes} bytes"),
+            (Self::Public, Some(position)) => PUBLIC[position.min(PRIVATE) as usize].to_owned(),
+            (Self::Quota, None) => "unlimited".to_owned(),
+            (_, None) => "the cluster's default".to_owned(),
+        }
+    }
+}
+
+fn span_text(millis: u64) -> String {
+    if millis > 0 && millis.is_multiple_of(DAY_MILLIS) {
+        return format!("{}d", millis / DAY_MILLIS);
+    }
+    duration::display(Duration::from_millis(millis)).replace(' ', "")
+}
+
+fn parse_span(text: &str) -> Option<u64> {
+    let span = humantime::parse_duration(text).ok()?;
+    span.as_millis().try_into().ok()
+}
+
+fn settings_of(policy: &FilePolicy) -> Settings {
+    let encryption = match policy.encryption.as_str() {
+        "" => None,
+        rule => Some(u64::from(rule == "required")),
+    };
+    let unless_zero = |value: u64| (value > 0).then_some(value);
+    let values = [
+        (Setting::KeepDeleted, parse_span(&policy.keep_deleted)),
+        (Setting::Encryption, encryption),
+        (Setting::Copies, unless_zero(policy.copies.into())),
+        (Setting::DataShards, unless_zero(policy.data_shards.into())),
+        (Setting::ExpireAfter, parse_span(&policy.expire_after)),
+        (Setting::Quota, unless_zero(policy.quota.unsigned_abs())),
+        (
+            Setting::Public,
+            PUBLIC
+                .iter()
+                .position(|name| *name == policy.public)
+                .map(|at| at as u64),
+        ),
+    ];
+    values
+        .into_iter()
+        .filter_map(|(setting, value)| Some((setting, value?)))
+        .collect()
+}
+
+/// Policies cover ids with and without a leading slash.
+fn without_slash(id: &str) -> &str {
+    id.strip_prefix('/').unwrap_or(id)
+}
+
+/// The policies that a caller can see.
+#[derive(Debug, Clone)]
+struct Policies {
+    by_prefix: BTreeMap<String, Settings>,
+    defaults: Settings,
+}
+
+impl Policies {
+    fn new(listed: &[FilePolicy]) -> Self {
+        let mut by_prefix = BTreeMap::<String, Settings>::new();
+        for policy in listed {
+            let prefix = without_slash(&policy.prefix).to_owned();
+            by_prefix.entry(prefix).or_default().extend(settings_of(policy));
+        }
+        let defaults = [
+            (Setting::Encryption, 0),
+            (Setting::ExpireAfter, NEVER),
+            (Setting::Public, PRIVATE),
+            (Setting::DataShards, 1),
+        ]
+        .into();
+        Self { by_prefix, defaults }
+    }
+
+    /// Takes the defaults from the cluster's status, such as `replication_factor 3, gc_grace 1h`. Others stay unknown.
+    fn learn_defaults(&mut self, cluster_settings: &str) {
+        for entry in cluster_settings.split(", ") {
+            let (setting, value) = match entry.split_once(' ') {
+                Some(("replication_factor", copies)) => (Setting::Copies, copies.parse().ok()),
+                Some(("gc_grace", span)) => (Setting::KeepDeleted, parse_span(span)),
+                _ => continue,
+            };
+            self.defaults.extend(value.map(|value| (setting, value)));
+        }
+    }
+
+    /// Returns the value in the policy with exactly this prefix.
+    fn own(&self, prefix: &str, setting: Setting) -> Option<u64> {
+        self.by_prefix.get(prefix)?.get(&setting).copied()
+    }
+
+    /// Returns the value that applies to an id: that of the longest prefix which has it, or else the default.
+    fn effective(&self, id: &str, setting: Setting) -> Option<u64> {
+        let longest_first = self.by_prefix.iter().rev();
+        let covering = longest_first.filter(|(prefix, _)| id.starts_with(prefix.as_str()));
+        let mut candidates = covering.map(|(_, settings)| settings).chain([&self.defaults]);
+        candidates.find_map(|settings| settings.get(&setting).copied())
+    }
+
+    fn set(&mut self, prefix: &str, setting: Setting, value: u64) {
+        let settings = self.by_prefix.entry(prefix.to_owned()).or_default();
+        settings.insert(setting, value);
+    }
+}
+
+/// Ids that follow the same policies, by their old and their new prefix.
+#[derive(Debug)]
+struct Region {
+    source: String,
+    target: String,
+}
+
+/// A setting with another value at the target.
+#[derive(Debug)]
+struct Difference {
+    setting: Setting,
+    old: Option<u64>,
+    new: Option<u64>,
+}
+
+/// The settings that files lose when they get a new prefix. It is displayed as a sentence.
+#[derive(Debug)]
+pub struct PolicyChange {
+    region: Region,
+    differences: Vec<Difference>,
+}
+
+impl fmt::Display for PolicyChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let target = shown(&self.region.target);
+        write!(
+            f,
+            "{target} has another policy than {}",
+            shown(&self.region.source)
+        )?;
+        let mut separator = ':';
+        for Difference { setting, old, new } in &self.differences {
+            let old = setting.text(*old);
+            let new = setting.text(*new);
+            write!(f, "{separator} {} is {new} instead of {old}", setting.name())?;
+            separator = ';';
+        }
+        Ok(())
+    }
+}
+
+fn shown(prefix: &str) -> &str {
+    if prefix.is_empty() { "/" } else { prefix }
+}
+
+/// Settings to add to a prefix at the target.
+#[derive(Debug)]
+pub(crate) struct PlannedPolicy {
+    pub(crate) prefix: String,
+    settings: Settings,
+    /// Files that are already below the prefix would be less safe.
+    pub(crate) weakens_target: bool,
+}
+
+impl PlannedPolicy {
+    pub(crate) fn request(&self, dry_run: bool) -> SetPolicyRequest {
+        let value = |setting| self.settings.get(&setting).copied();
+        SetPolicyRequest {
+            prefix: self.prefix.clone(),
+            keep_deleted: value(Setting::KeepDeleted).map(span_text),
+            encryption: value(Setting::Encryption).map(|rule| Setting::Encryption.text(Some(rule))),
+            copies: value(Setting::Copies).and_then(|copies| copies.try_into().ok()),
+            expire_after: value(Setting::ExpireAfter).map(span_text),
+            quota: value(Setting::Quota).map(u64::cast_signed),
+            public: value(Setting::Public).map(|position| Setting::Public.text(Some(position))),
+            is_lifecycle_rule: false,
+            dry_run,
+            data_shards: value(Setting::DataShards).and_then(|count| count.try_into().ok()),
+        }
+    }
+}
+
+impl fmt::Display for PlannedPolicy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(shown(&self.prefix))?;
+        let mut separator = ':';
+        for (setting, value) in &self.settings {
+            write!(
+                f,
+                "{separator} {} is {}",
+                setting.name(),
+                setting.text(Some(*value))
+            )?;
+            separator = ';';
+        }
+        Ok(())
+    }
+}
+
+/// The policies on both sides of a move or a copy.
+#[derive(Debug)]
+pub struct PolicyComparison {
+    /// The ids of a file, or the prefixes of a folder.
+    source: String,
+    target: String,
+    at_source: Policies,
+    /// The same policies, with those that are planned.
+    at_target: Policies,
+}
+
+impl PolicyComparison {
+    /// Reads the policies, as far as the caller may. The id of a folder ends with a slash, and the top folder is empty.
+    pub async fn read(api: &Api, source: &str, target: &str) -> Result<Self, ClientError> {
+        let listed = unless_forbidden(api.policies().await)?;
+        let mut policies = Policies::new(&listed.unwrap_or_default().items);
+        // Coordinators up to 0.18 do not list the policies above a caller's prefixes, but their limits reveal this setting.
+        for id in BTreeSet::from([source, target]) {
+            if id.is_empty() || policies.effective(without_slash(id), Setting::Encryption) != Some(0) {
+                continue;
+            }
+            let limits = unless_forbidden(api.upload_limits(Some(id)).await)?;
+            if limits.is_some_and(|limits| limits.requires_encryption) {
+                policies.set(without_slash(id), Setting::Encryption, 1);
+            }
+        }
+        if !policies.by_prefix.is_empty()
+            && let Some(cluster) = unless_forbidden(api.cluster_status().await)?
+        {
+            policies.learn_defaults(&cluster.settings);
+        }
+        Ok(Self::new(policies, source, target))
+    }
+
+    fn new(policies: Policies, source: &str, target: &str) -> Self {
+        Self {
+            source: without_slash(source).to_owned(),
+            target: without_slash(target).to_owned(),
+            at_source: policies.clone(),
+            at_target: policies,
+        }
+    }
+
+    /// Returns what the entries with these old ids lose: the settings of the source's own policies, and any inherited protection.
+    pub fn changes(&self, ids: &[&str]) -> Vec<PolicyChange> {
+        let mut changes = Vec::new();
+        for region in self.regions(ids) {
+            let mut differences = self.differences(&region);
+            differences.retain(|difference| difference.old != difference.new);
+            if !differences.is_empty() {
+                changes.push(PolicyChange { region, differences });
+            }
+        }
+        changes
+    }
+
+    /// Returns the policies that prevent those changes, outer ones first. From now on, the comparison assumes that they exist.
+    ///
+    /// # Errors
+    /// `Rejected` if a policy at the target has another value for one of the settings.
+    pub(crate) fn plan(&mut self, ids: &[&str]) -> Result<Vec<PlannedPolicy>, ClientError> {
+        let mut planned = Vec::new();
+        for region in self.regions(ids) {
+            let mut policy = PlannedPolicy {
+                prefix: region.target.clone(),
+                settings: Settings::new(),
+                weakens_target: false,
+            };
+            for Difference { setting, old, .. } in self.differences(&region) {
+                let Some(value) = old else { continue };
+                match self.at_target.own(&region.target, setting) {
+                    None => {}
+                    Some(existing) if existing == value => continue,
+                    Some(existing) => {
+                        return Err(ClientError::Refused(format!(
+                            "{} already has a policy, in which {} is {} instead of {}; nothing was changed. \
+                             Change it with `coordinator policy set`, or omit --with-policies to accept it",
+                            shown(&region.target),
+                            setting.name(),
+                            setting.text(Some(existing)),
+                            setting.text(old),
+                        )));
+                    }
+                }
+                let until_now = self.at_source.effective(&region.target, setting);
+                policy.weakens_target |= setting.weakens(until_now, old);
+                policy.settings.insert(setting, value);
+                self.at_target.set(&region.target, setting, value);
+            }
+            if !policy.settings.is_empty() {
+                planned.push(policy);
+            }
+        }
+        Ok(planned)
+    }
+
+    /// Returns true if the target refuses plain content under this new id.
+    pub(crate) fn requires_encryption(&self, new_id: &str) -> bool {
+        self.at_target
+            .effective(without_slash(new_id), Setting::Encryption)
+            == Some(1)
+    }
+
+    /// Returns true if the source, or something in it, has a policy of its own.
+    pub(crate) fn source_has_policy(&self) -> bool {
+        let regions = self.regions(&[]);
+        let mut prefixes = regions.iter().map(|region| &region.source);
+        prefixes.any(|prefix| self.at_source.by_prefix.contains_key(prefix))
+    }
+
+    /// Returns the whole source, each policy inside it, and each policy inside the target that gets one of the entries.
+    fn regions(&self, ids: &[&str]) -> Vec<Region> {
+        let mut suffixes = BTreeSet::from([""]);
+        if self.source.ends_with('/') {
+            for prefix in self.at_source.by_prefix.keys() {
+                suffixes.extend(prefix.strip_prefix(&self.source));
+                if let Some(suffix) = prefix.strip_prefix(&self.target) {
+                    let old_prefix = format!("{}{suffix}", self.source);
+                    if ids.iter().any(|id| without_slash(id).starts_with(&old_prefix)) {
+                        suffixes.insert(suffix);
+                    }
+                }
+            }
+        }
+        let region = |suffix| Region {
+            source: format!("{}{suffix}", self.source),
+            target: format!("{}{suffix}", self.target),
+        };
+        suffixes.into_iter().map(region).collect()
+    }
+
+    /// Returns the settings of a region's own policy, even if the target has the same value, and the inherited ones that are weaker
+    /// at the target. An inner region leaves out what it shares with the one around it.
+    fn differences(&self, region: &Region) -> Vec<Difference> {
+        let mut differences = Vec::new();
+        for setting in Setting::ALL {
+            let old = self.at_source.effective(&region.source, setting);
+            let new = self.at_target.effective(&region.target, setting);
+            let is_own = self.at_source.own(&region.source, setting).is_some();
+            let begins_here =
+                region.source == self.source || self.at_target.own(&region.target, setting).is_some();
+            // Whole copies are as safe as shards, but take more space.
+            let ends_coding = setting == Setting::DataShards && new == Some(1) && old != new;
+            if is_own || begins_here && (setting.weakens(old, new) || ends_coding) {
+                differences.push(Difference { setting, old, new });
+            }
+        }
+        differences
+    }
+}
+
+fn unless_forbidden<T>(result: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+    match result {
+        Err(error) if error.is_forbidden() => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_proto::coordinator::FilePolicy;
+
+    use super::{Policies, PolicyComparison};
+
+    /// Parses policies such as `a/ keep=1d copies=2`.
+    fn policies(lines: &[&str]) -> Policies {
+        let parse = |line: &&str| {
+            let mut words = line.split(' ');
+            let mut policy = FilePolicy {
+                prefix: words.next().unwrap().to_owned(),
+                ..FilePolicy::default()
+            };
+            for word in words {
+                match word.split_once('=').unwrap() {
+                    ("keep", span) => policy.keep_deleted = span.to_owned(),
+                    ("expire", span) => policy.expire_after = span.to_owned(),
+                    ("encryption", rule) => policy.encryption = rule.to_owned(),
+                    ("copies", copies) => policy.copies = copies.parse().unwrap(),
+                    ("shards", shards) => policy.data_shards = shards.parse().unwrap(),
+                    (_, bytes) => policy.quota = bytes.parse().unwrap(),
+                }
+            }
+            policy
+        };
+        Policies::new(&Vec::from_iter(lines.iter().map(parse)))
+    }
+
+    fn compare(lines: &[&str], source: &str, target: &str) -> PolicyComparison {
+        let mut policies = policies(lines);
+        policies.learn_defaults("replication_factor 3, gc_grace 1h, quarantine 1day");
+        PolicyComparison::new(policies, source, target)
+    }
+
+    fn texts(items: &[impl ToString]) -> Vec<String> {
+        items.iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn equal_or_better_protection_is_no_change() {
+        for lines in [
+            &["/ keep=9d copies=5"][..],
+            &["a keep=9d"],
+            &["ab/ keep=2h copies=4 encryption=required quota=7"],
+            &["a/ keep=9d", "/ab/ keep=9days"],
+            &["ab/unused/ expire=1d"],
+        ] {
+            let changes = compare(lines, "a/", "ab/").changes(&["a/f"]);
+            assert!(changes.is_empty(), "{lines:?}: {changes:?}");
+        }
+    }
+
+    #[test]
+    fn each_loss_is_named_once_for_its_prefix() {
+        let lines = [
+            "home/ keep=365d quota=9",
+            "home/a/raw/ copies=5",
+            "home/a/key encryption=required",
+            "b/tmp/ expire=30d",
+        ];
+        assert_eq!(
+            texts(&compare(&lines, "home/a/", "b/").changes(&["home/a/tmp/f"])),
+            [
+                "b/ has another policy than home/a/: the retention of deleted and replaced files is 1h instead of 365d",
+                "b/key has another policy than home/a/key: encryption is optional instead of required",
+                "b/raw/ has another policy than home/a/raw/: the number of copies is 3 instead of 5",
+                "b/tmp/ has another policy than home/a/tmp/: the expiry of files is 30d instead of never",
+            ]
+        );
+    }
+
+    #[test]
+    fn file_that_leaves_a_coded_folder_is_told_so() {
+        assert_eq!(
+            texts(&compare(&["a/ shards=4"], "a/f", "b/f").changes(&["a/f"])),
+            ["b/f has another policy than a/f: the number of data shards is 1 (whole copies) instead of 4"]
+        );
+        assert!(
+            compare(&["b/ shards=4"], "a/f", "b/f")
+                .changes(&["a/f"])
+                .is_empty()
+        );
+    }
+
+    #[test]
+    fn file_ignores_the_policies_of_longer_names() {
+        assert!(compare(&["f2 copies=5"], "f", "g").changes(&["f"]).is_empty());
+    }
+
+    #[test]
+    fn unknown_default_counts_as_a_possible_loss() {
+        let comparison = PolicyComparison::new(policies(&["b/ copies=2"]), "a/", "b/");
+        assert_eq!(
+            texts(&comparison.changes(&[])),
+            ["b/ has another policy than a/: the number of copies is 2 instead of the cluster's default"]
+        );
+    }
+
+    #[test]
+    fn plan_has_own_settings_and_inherited_protection_but_no_inherited_quota() {
+        let lines = [
+            "home/ copies=5 quota=9",
+            "home/a/ quota=7",
+            "home/a/tmp/ copies=1",
+            "old/ expire=30d",
+        ];
+        let mut comparison = compare(&lines, "home/a/", "old/a/");
+        let planned = comparison.plan(&[]).unwrap();
+        assert_eq!(
+            texts(&planned),
+            [
+                "old/a/: the number of copies is 5; the expiry of files is never; the quota is 7 bytes",
+                "old/a/tmp/: the number of copies is 1",
+            ]
+        );
+        assert_eq!(planned[0].request(false).expire_after.unwrap(), "36500d");
+        assert!(!planned[0].weakens_target && planned[1].weakens_target);
+        assert!(comparison.changes(&[]).is_empty());
+    }
+
+    #[test]
+    fn plan_accepts_an_equal_policy_at_the_target_and_refuses_another() {
+        let equal = compare(&["a/ keep=9d", "b/ keep=9d"], "a/", "b/").plan(&[]);
+        assert!(equal.unwrap().is_empty());
+        let other = compare(&["a/ keep=9d", "b/ keep=10d"], "a/", "b/").plan(&[]);
+        let refusal = other.unwrap_err().to_string();
+        assert!(refusal.contains("is 10d instead of 9d"), "{refusal}");
+    }
+}

@@ -1,0 +1,380 @@
+//! Compares local folders with the stored ones.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Bound;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use zephyrfs_api_client::ClientError;
+use zephyrfs_api_client::api::FolderQuery;
+use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
+
+use super::local_files::{LocalFiles, LocalFolder};
+use crate::catalog::folders::{Entry, REQUESTS};
+use crate::catalog::rules::encryption::{folder_of, is_encrypted, refuse_exchange, require_plain};
+use crate::catalog::rules::names::Taken;
+use crate::content::attributes::Kind;
+use crate::put::content::HashedFile;
+use crate::put::writer::Writer;
+use crate::transfer::Transfer;
+
+/// The stored side of the local folders.
+#[derive(Default)]
+pub(super) struct Comparison {
+    /// Entries that a mirror deletes.
+    pub(super) extra: Vec<Entry>,
+    /// Entries that exist on both sides and have all their copies.
+    pub(super) healthy: HashMap<String, Healthy>,
+    /// A failure for each name that is already stored as both a file and a folder.
+    pub(super) clashes: Vec<(String, ClientError)>,
+    pub(super) notices: Vec<String>,
+}
+
+/// A stored entry that needs no upload if the local one is equal.
+pub(super) struct Healthy {
+    content: blake3::Hash,
+    attributes: Option<FileAttributes>,
+    expires: bool,
+}
+
+fn digest(content_id: &str, hash: &str) -> blake3::Hash {
+    blake3::Hasher::new()
+        .update(content_id.as_bytes())
+        .update(hash.as_bytes())
+        .finalize()
+}
+
+impl Healthy {
+    pub(super) fn has_content_of(&self, file: &HashedFile) -> bool {
+        self.content == digest(&file.content_id(), &file.hash)
+    }
+
+    /// Returns true if a write of equal content has an effect. A file that expires gets a new age.
+    pub(super) fn needs_write(&self, file: &HashedFile) -> bool {
+        self.expires || self.attributes != file.attributes
+    }
+}
+
+/// Finds the names that are both a file and a folder, in ids that arrive in ascending order.
+#[derive(Default)]
+struct DoubleNames {
+    /// The files whose ids begin the latest one. Other ids, such as `a.txt`, sort between `a` and `a/`.
+    candidates: Vec<String>,
+    found: BTreeSet<String>,
+}
+
+impl DoubleNames {
+    fn add(&mut self, id: &str) {
+        self.candidates.retain(|file| id.starts_with(file));
+        for file in &self.candidates {
+            if id[file.len()..].starts_with('/') {
+                self.found.insert(file.clone());
+            }
+        }
+        if !id.ends_with('/') {
+            self.candidates.push(id.to_owned());
+        }
+    }
+}
+
+/// One comparison in progress.
+struct Comparing<'c> {
+    writer: &'c Writer,
+    /// Ids of the local entries.
+    local_ids: BTreeSet<&'c str>,
+    /// Some of them are regular files.
+    has_content: bool,
+    /// Stored entries without a local one that are not deleted.
+    staying: Taken,
+    /// Names that are stored as both a file and a folder.
+    double_names: BTreeSet<String>,
+    result: Comparison,
+}
+
+/// The findings in one stored folder.
+#[derive(Default)]
+struct StoredFolder {
+    /// Number of its files and links.
+    files: usize,
+    /// Number of its entries that also exist locally.
+    common: usize,
+    extra: Vec<Entry>,
+    /// Ids of the encrypted files among them.
+    encrypted_extra: BTreeSet<String>,
+    double_names: DoubleNames,
+    key_notice: Option<String>,
+    refusal: Option<ClientError>,
+}
+
+impl Comparing<'_> {
+    async fn compare_folder(&mut self, folder: &LocalFolder) -> Result<(), ClientError> {
+        let writer = self.writer;
+        let Writer {
+            transfer, options, ..
+        } = writer;
+        let mut stored = StoredFolder::default();
+        let sort = |file, entry: FolderEntry| self.sort(folder, file, &entry, &mut stored);
+        let query = FolderQuery {
+            prefix: &folder.prefix,
+            with_copies: true,
+            ..FolderQuery::default()
+        };
+        transfer.browse(query, sort).await?;
+        if let Some(refusal) = stored.refusal {
+            return Err(refusal);
+        }
+
+        let id = folder.prefix.trim_end_matches('/');
+        let after_prefix = (Bound::Excluded(folder.prefix.as_str()), Bound::Unbounded);
+        let local_names = self.local_ids.range::<str, _>(after_prefix);
+        let local_names = local_names.map_while(|id| id.strip_prefix(&folder.prefix));
+        // A new disk has this folder.
+        let is_empty = local_names.clone().all(|name| name == "lost+found/");
+        if !stored.extra.is_empty() && is_empty {
+            return Err(ClientError::Invalid(format!(
+                "the local folder for {id} is empty, as if its disk were not mounted; to empty the stored one, delete it"
+            )));
+        }
+        // The folder's own entry is a local one too.
+        let has_new_names = local_names.count() + 1 > stored.common;
+        if self.has_content && (has_new_names || writer.key().is_some()) {
+            self.result.notices.extend(stored.key_notice);
+        }
+
+        let mut double_names = stored.double_names.found;
+        double_names.extend(self.double_names_above(&folder.prefix).await?);
+        self.keep_both(double_names, &mut stored.extra);
+        let mut deleted_ids = stored.extra.iter().map(|entry| &entry.id);
+        if self.has_content
+            && let Some(encrypted) = deleted_ids.find(|id| stored.encrypted_extra.contains(*id))
+        {
+            return Err(refuse_exchange(encrypted));
+        }
+        if !options.dry_run && options.max_delete.is_none() {
+            transfer.confirm_deletion(id, &stored.extra, stored.files)?;
+        }
+        self.result.extra.append(&mut stored.extra);
+        Ok(())
+    }
+
+    /// Decides whether a stored entry is compared with a local one, is deleted, or stays.
+    fn sort(
+        &mut self,
+        folder: &LocalFolder,
+        file: FileSummary,
+        entry: &FolderEntry,
+        stored: &mut StoredFolder,
+    ) {
+        let options = &self.writer.options;
+        stored.files += usize::from(Kind::of(file.attributes.as_ref()) != Kind::Folder);
+        stored.double_names.add(&file.file_id);
+        if self.writer.compares_keys && stored.key_notice.is_none() && !folder.spares(&file.file_id) {
+            stored.key_notice = self.writer.transfer.key_notice(&file);
+        }
+        if self.local_ids.contains(file.file_id.as_str()) {
+            stored.common += 1;
+            if options.keep_encrypted && stored.refusal.is_none() {
+                stored.refusal = require_plain(&file).err();
+            }
+            let needed = if file.chunk_count > 0 {
+                options.durability.unwrap_or(1)
+            } else {
+                1
+            };
+            if !options.verify && entry.safe_copies as usize >= needed {
+                let healthy = Healthy {
+                    content: digest(&entry.content_id, &file.file_hash),
+                    attributes: file.attributes,
+                    expires: entry.expires_at > 0,
+                };
+                self.result.healthy.insert(file.file_id, healthy);
+            }
+        } else if options.mirror && !folder.spares(&file.file_id) {
+            if options.keep_encrypted && is_encrypted(&file) {
+                stored.encrypted_extra.insert(file.file_id.clone());
+            }
+            stored.extra.push(Entry::of(file));
+        } else {
+            self.staying.ids.insert(file.file_id);
+        }
+    }
+
+    /// Returns the stored files that have the name of this folder or of one around it, if that folder is stored too.
+    async fn double_names_above(&self, prefix: &str) -> Result<Vec<String>, ClientError> {
+        let api = &self.writer.transfer.api;
+        let mut names = Vec::new();
+        for (slash, _) in prefix.match_indices('/') {
+            let name = &prefix[..slash];
+            if self.staying.ids.contains(name) && api.entries(&prefix[..=slash]).has_items().await? {
+                names.push(name.to_owned());
+            }
+        }
+        Ok(names)
+    }
+
+    /// Reports the names that are stored as both a file and a folder, and keeps the side that is missing locally. A local folder
+    /// cannot have both, so that absence does not mean that the user has deleted it.
+    fn keep_both(&mut self, names: BTreeSet<String>, extra: &mut Vec<Entry>) {
+        let mut spared_names = BTreeSet::new();
+        for entry in std::mem::take(extra) {
+            let id = entry.id.as_str();
+            let mut folders = id.match_indices('/').map(|(slash, _)| &id[..slash]);
+            let missing_folder = folders.find(|name| names.contains(*name) && !self.has_local_folder(name));
+            let name = missing_folder.unwrap_or(id);
+            if names.contains(name) {
+                spared_names.insert(name.to_owned());
+                self.staying.ids.insert(entry.id);
+            } else {
+                extra.push(entry);
+            }
+        }
+        for name in names {
+            if !self.double_names.insert(name.clone()) {
+                continue;
+            }
+            let problem = format!(
+                "{name} is stored as both a file and a folder, and both were kept; rename the file with \
+                 `coordinator file move`, or delete one of them"
+            );
+            let is_local = self.local_ids.contains(name.as_str()) || self.has_local_folder(&name);
+            if is_local || spared_names.contains(&name) {
+                self.result.clashes.push((name, ClientError::Refused(problem)));
+            } else {
+                self.result.notices.push(problem);
+            }
+        }
+    }
+
+    fn has_local_folder(&self, name: &str) -> bool {
+        let prefix = format!("{name}/");
+        let from_prefix = (Bound::Included(prefix.as_str()), Bound::Unbounded);
+        let first = self.local_ids.range::<str, _>(from_prefix).next();
+        first.is_some_and(|id| id.starts_with(&prefix))
+    }
+}
+
+/// Reads the stored folders.
+///
+/// Local entries that would begin a clash with a stored one are turned into failures. In a mirror, stored ones that are about to be
+/// deleted do not count.
+pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<Comparison, ClientError> {
+    let transfer = &writer.transfer;
+    let named = named_ids(local);
+    if writer.options.keep_encrypted {
+        let files: Vec<_> = named
+            .iter()
+            .filter(|id| !id.ends_with('/'))
+            .cloned()
+            .map(Ok)
+            .collect();
+        stream::iter(files)
+            .try_for_each_concurrent(REQUESTS, |id| async move { transfer.require_plain(&id).await })
+            .await?;
+    }
+    let mut comparing = Comparing {
+        writer,
+        local_ids: local.files.iter().filter_map(|file| file.id.as_deref()).collect(),
+        has_content: local.files.iter().any(|file| file.kind() == Kind::File),
+        staying: Taken::default(),
+        double_names: BTreeSet::new(),
+        result: Comparison::default(),
+    };
+    if writer.compares_keys && comparing.has_content {
+        comparing.result.notices = key_notices(transfer, &named).await?;
+    }
+    if local.has_literal_id {
+        return Ok(comparing.result);
+    }
+    comparing.staying = Taken::around(&transfer.api, &named).await?;
+    for folder in &local.folders {
+        comparing.compare_folder(folder).await?;
+    }
+    let Comparing {
+        mut staying,
+        double_names,
+        mut result,
+        ..
+    } = comparing;
+
+    // A folder with a spared file keeps its mode.
+    result.extra.retain(|entry| {
+        let mut later = staying
+            .ids
+            .range::<str, _>((Bound::Excluded(entry.id.as_str()), Bound::Unbounded));
+        !entry.id.ends_with('/') || later.next().is_none_or(|next| !next.starts_with(&entry.id))
+    });
+    // A write does not make an existing clash worse.
+    staying.ids.retain(|id| !double_names.contains(id));
+    let mut conflicts = BTreeMap::new();
+    local.files.retain(|file| {
+        let Some(id) = &file.id else { return true };
+        if double_names.contains(id) {
+            return true;
+        }
+        let Some(clash) = staying.in_way_of(id) else {
+            return true;
+        };
+        conflicts
+            .entry(clash)
+            .or_insert_with(|| file.path.display().to_string());
+        false
+    });
+    local
+        .failures
+        .extend(conflicts.into_iter().map(|(clash, path)| (path, clash.into())));
+    Ok(result)
+}
+
+/// Returns a notice for each encrypted folder that gets a new file or folder without its key.
+async fn key_notices(transfer: &Transfer, named: &[String]) -> Result<Vec<String>, ClientError> {
+    let mut folders = BTreeSet::new();
+    for id in named {
+        // A folder that is stored already is judged by its own files.
+        if let Some(folder) = folder_of(id)
+            && !folders.contains(folder)
+            && !(id.ends_with('/') && transfer.api.entries(id).has_items().await?)
+        {
+            folders.insert(folder.to_owned());
+        }
+    }
+    let notices: Vec<_> = stream::iter(folders)
+        .map(|folder: String| async move { transfer.key_notice_for(&folder).await })
+        .buffered(REQUESTS)
+        .try_collect()
+        .await?;
+    Ok(notices.into_iter().flatten().collect())
+}
+
+/// Returns the ids of the paths that the user has named.
+fn named_ids(local: &LocalFiles) -> Vec<String> {
+    let folders: BTreeSet<&str> = local
+        .folders
+        .iter()
+        .map(|folder| folder.prefix.as_str())
+        .collect();
+    let is_in_folder = |id: &str| {
+        id.trim_end_matches('/')
+            .match_indices('/')
+            .any(|(slash, _)| folders.contains(&id[..=slash]))
+    };
+    local
+        .files
+        .iter()
+        .filter_map(|file| file.id.clone().filter(|id| !is_in_folder(id)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DoubleNames;
+
+    #[test]
+    fn double_names_are_found_across_the_ids_between_them() {
+        let mut names = DoubleNames::default();
+        for id in [
+            "a", "a.txt", "a/b", "a/b/c", "ab", "b/", "b//c", "b/d", "c", "c/", "d", "de/f",
+        ] {
+            names.add(id);
+        }
+        assert_eq!(Vec::from_iter(names.found), ["a", "a/b", "c"]);
+    }
+}

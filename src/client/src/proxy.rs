@@ -1,0 +1,193 @@
+//! Transfers on behalf of many callers, each with its own rights.
+//!
+//! Internal: this serves `gateway`, and any release may change it.
+
+use std::net::IpAddr;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use reqwest::header::{AUTHORIZATION, HeaderMap};
+use zephyrfs_api_client::{Api, ClientError, Endpoints, NodeClient, Replicas, Token};
+use zephyrfs_cipher::EncryptionKey;
+use zephyrfs_proto::coordinator::{FileAttributes, FileRecord, GetFileInfoResponse};
+use zephyrfs_proto::rest::UploadChecks;
+
+pub use crate::catalog::rules::encryption::is_encrypted;
+pub use crate::catalog::rules::moves::{MoveRules, Placement};
+pub use crate::catalog::rules::names::{Clash, NameRules};
+pub use crate::catalog::rules::policies::{PolicyChange, PolicyComparison};
+pub use crate::content::budget::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
+pub use crate::content::names::unescape;
+pub use crate::content::spool::Spool;
+pub use crate::get::id_check::IdCheck;
+pub use crate::get::layout::Layout;
+use crate::get::reader::{ChunkOwner, Reader};
+pub use crate::get::to_stream::VerifiedBytes;
+pub use crate::put::chunker::{MAX_BODY_FILE, Schedule};
+pub use crate::put::renewal::renewal_interval;
+pub use crate::put::small::MAX_SMALL_FILE;
+pub use crate::put::stream::{Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamWriter};
+use crate::report::Outcome;
+use crate::transfer::Transfer;
+use crate::transfer::files::{Files, Proxied};
+use crate::transfer::shortcuts::FirstChunk;
+
+/// Outlasts an election, and ends before callers usually give up.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Connections without credentials, which all callers share.
+pub struct Proxy {
+    files: Files,
+    replicas: Replicas,
+    common: Proxied,
+}
+
+/// The network as one caller may use it.
+#[derive(Clone)]
+pub struct Caller {
+    files: Files,
+    /// From the last lookup, for the next read. A layout cannot keep it, because callers share those.
+    first_chunk: Arc<Mutex<FirstChunk>>,
+}
+
+impl Proxy {
+    /// See [`Files::with_encryption`], [`Files::with_unencrypted`] and [`Files::with_zone`] for the last arguments.
+    pub fn new(
+        endpoints: Endpoints,
+        user_agent: &'static str,
+        ca: Option<PathBuf>,
+        keys: Vec<EncryptionKey>,
+        allows_plain: bool,
+        zone: Option<String>,
+    ) -> Result<Self, ClientError> {
+        let replicas = Replicas::new(endpoints, user_agent, ca)?;
+        let files = Files::new(
+            replicas.client(),
+            NodeClient::with_tls(user_agent, &replicas.tls())?,
+        );
+        Ok(Self {
+            replicas,
+            files: files
+                .with_timeout(TIMEOUT)
+                .with_encryption(keys)
+                .with_unencrypted(allows_plain)
+                .with_zone(zone),
+            common: Proxied::default(),
+        })
+    }
+
+    /// See [`Files::with_forwarding`].
+    #[must_use]
+    pub const fn with_forwarding(mut self, forwarding: zephyrfs_api_client::Forwarding) -> Self {
+        self.files.speeds.uplink.mode = forwarding;
+        self
+    }
+
+    /// Learns new replicas and CAs for ever. Returns at once without TLS.
+    pub async fn follow_cluster(&self) {
+        self.replicas.follow().await;
+    }
+
+    /// Checks that a replica is healthy.
+    pub async fn probe(&self, timeout: Duration) -> Result<(), ClientError> {
+        self.replicas.client().probe(timeout).await
+    }
+
+    /// Acts with a token. Coordinators that trust this host as a proxy log the address.
+    pub fn caller(&self, token: Option<Token>, address: Option<IpAddr>) -> Caller {
+        let mut headers = HeaderMap::from_iter(token.as_ref().map(|token| (AUTHORIZATION, token.header())));
+        if let Some(Ok(address)) = address.map(|address| address.to_canonical().to_string().try_into()) {
+            headers.insert("x-forwarded-for", address);
+        }
+        let files = Files {
+            proxied: Some(Proxied {
+                has_token: token.is_some(),
+                ..self.common.clone()
+            }),
+            client: Arc::new(self.replicas.client().for_caller(headers)),
+            nodes: Arc::new(self.files.nodes.for_caller(token)),
+            ..self.files.clone()
+        };
+        Caller {
+            files,
+            first_chunk: Arc::default(),
+        }
+    }
+}
+
+impl Caller {
+    /// Limits a caller to public files. It can then only [look them up](Self::look_up_to_read) and [read](Self::read) them.
+    #[must_use]
+    pub fn only_public(mut self) -> Self {
+        if let Some(proxied) = &mut self.files.proxied {
+            proxied.is_public = true;
+        }
+        self
+    }
+
+    /// Returns the same caller for a read that runs beside others.
+    #[must_use]
+    pub fn for_another_read(&self) -> Self {
+        Self {
+            files: self.files.clone(),
+            first_chunk: Arc::default(),
+        }
+    }
+
+    /// Returns a client of the coordinator with the rights of this caller.
+    pub fn api(&self) -> Api {
+        self.files.api()
+    }
+
+    /// Prepares to write a file, or the entry of a folder.
+    pub async fn writer(
+        &self,
+        id: &str,
+        attributes: Option<FileAttributes>,
+        budget: &Budget,
+    ) -> Result<StreamWriter, ClientError> {
+        Box::pin(StreamWriter::for_proxy(&self.files, id, attributes, budget)).await
+    }
+
+    /// Stores a small body with two requests to the coordinator, if the checks pass. Otherwise it changes nothing, and returns
+    /// `None`: make the lookups then, and use [`Self::writer`].
+    pub async fn store_small(
+        &self,
+        id: &str,
+        content: Bytes,
+        attributes: Option<FileAttributes>,
+        ending: Ending,
+        checks: UploadChecks,
+        budget: &Budget,
+    ) -> Result<Option<Outcome>, ClientError> {
+        Box::pin(
+            self.files
+                .store_small_body(id, content, attributes, ending, checks, budget),
+        )
+        .await
+    }
+
+    /// Looks up a file, and prepares the next [read](Self::read) of its first chunk.
+    pub async fn look_up_to_read(&self, id: &str) -> Result<GetFileInfoResponse, ClientError> {
+        let (found, first_chunk) = Transfer::new(&self.files).look_up_to_read(id).await?;
+        *self.first_chunk.lock() = first_chunk;
+        Ok(found)
+    }
+
+    /// Checks that a file can be read with the keys of the proxy.
+    pub fn layout(&self, record: FileRecord) -> Result<Layout, ClientError> {
+        Layout::of(record, false, &self.files.keys)
+    }
+
+    /// Yields the verified bytes of a range of a file.
+    pub fn read(&self, layout: Arc<Layout>, range: Range<u64>, budget: &Budget) -> VerifiedBytes {
+        let reader = Reader::new(&self.files, ChunkOwner::CurrentFile);
+        let first_chunk = std::mem::take(&mut *self.first_chunk.lock());
+        reader.transfer.prepare_read(first_chunk);
+        reader.stream(layout, range, budget)
+    }
+}

@@ -1,0 +1,39 @@
+//! The options of a write.
+
+use std::collections::BTreeMap;
+
+/// Options of [`Files::store`](crate::Files::store).
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct StoreOptions {
+    /// As in [`PutOptions`](crate::PutOptions). By default 2, or 1 if the policy of a file asks for only one copy.
+    pub durability: Option<usize>,
+    /// As in [`PutOptions`](crate::PutOptions).
+    pub chunk_size: Option<u64>,
+    /// End chunks where the content has a certain pattern, so that a file with an insertion shares most chunks with its
+    /// earlier version. The chunk size is then that of the largest chunk, and must be 4 KiB to 32 MiB.
+    pub content_defined_chunks: bool,
+    /// Delete the stored files that the local folders lack, unless they are excluded or anything fails.
+    pub mirror: bool,
+    /// Change nothing, and report what would happen.
+    pub dry_run: bool,
+    /// Refuse a mirror that would delete more files and links than this.
+    pub max_delete: Option<usize>,
+    /// Let the nodes read their copies of unchanged files in a folder, even if the coordinator lists them as healthy.
+    pub verify: bool,
+    /// Without a key, change nothing if an encrypted file would be replaced, or if a mirror would exchange it for plain ones.
+    /// Also report a notice if new files join encrypted ones whose key is missing.
+    pub keep_encrypted: bool,
+    /// Change nothing if a single file would get the name of a stored folder, even if its id is [literal](crate::LocalFiles::with_literal_id).
+    pub refuse_name_of_folder: bool,
+    /// Media type of the files.
+    pub content_type: Option<String>,
+    /// Values to store with each file.
+    pub metadata: BTreeMap<String, String>,
+}
+
+impl StoreOptions {
+    pub(crate) fn has_metadata(&self) -> bool {
+        self.content_type.is_some() || !self.metadata.is_empty()
+    }
+}

@@ -1,0 +1,134 @@
+//! The state that all uploads of one call share, and what the cluster allows them.
+
+use std::sync::atomic::AtomicU64;
+
+use zephyrfs_api_client::{ClientError, IdempotencyKey};
+use zephyrfs_cipher::EncryptionKey;
+use zephyrfs_proto::coordinator::UploadLimits;
+
+use super::options::StoreOptions;
+use crate::content::MAX_CHUNK;
+use crate::content::boundaries::CONTENT_DEFINED_SIZES;
+use crate::content::keys::content_size;
+use crate::transfer::Transfer;
+use crate::transfer::files::Files;
+
+/// Writes the files of one call.
+pub(crate) struct Writer {
+    pub(crate) transfer: Transfer,
+    pub(crate) options: StoreOptions,
+    /// The user gets a notice if the folder's files need a key that this writer lacks.
+    pub(crate) compares_keys: bool,
+    pub(crate) limits: UploadLimits,
+    /// Bytes that storage nodes have accepted.
+    pub(crate) sent: AtomicU64,
+}
+
+impl Writer {
+    /// Checks the options against the cluster. With an id, the limits include the quota of that file.
+    pub(crate) async fn new(
+        files: &Files,
+        options: &StoreOptions,
+        id: Option<&str>,
+    ) -> Result<Self, ClientError> {
+        Self::check_options(options)?;
+        let transfer = Transfer::new(files);
+        let limits = limits(&transfer, id).await?;
+        Ok(Self::with_limits(transfer, options, limits))
+    }
+
+    /// Returns a writer that can only describe uploads until it [gets the limits](Self::set_limits).
+    pub(crate) fn before_limits(files: &Files, options: &StoreOptions) -> Result<Self, ClientError> {
+        Self::check_options(options)?;
+        Ok(Self::with_limits(
+            Transfer::new(files),
+            options,
+            UploadLimits::default(),
+        ))
+    }
+
+    /// Takes the limits as the coordinator has sent them.
+    pub(crate) fn set_limits(&mut self, limits: UploadLimits) -> Result<(), ClientError> {
+        self.limits = for_content(limits, self.key())?;
+        Ok(())
+    }
+
+    fn check_options(options: &StoreOptions) -> Result<(), ClientError> {
+        if options.durability == Some(0) || !matches!(options.chunk_size, None | Some(1..=MAX_CHUNK)) {
+            let rule = "the durability must be at least 1, and the chunk size 1 byte to 1 GiB";
+            return Err(ClientError::Invalid(rule.to_owned()));
+        }
+        if options.content_defined_chunks
+            && options
+                .chunk_size
+                .is_some_and(|size| !CONTENT_DEFINED_SIZES.contains(&size))
+        {
+            let rule = "with content-defined chunks, the chunk size must be 4 KiB to 32 MiB";
+            return Err(ClientError::Invalid(rule.to_owned()));
+        }
+        Ok(())
+    }
+
+    fn with_limits(transfer: Transfer, options: &StoreOptions, limits: UploadLimits) -> Self {
+        let key = transfer.files.keys.for_writing();
+        let mut options = options.clone();
+        let compares_keys = options.keep_encrypted;
+        options.keep_encrypted = compares_keys && key.is_none();
+        if let Some(chunk_size) = &mut options.chunk_size {
+            *chunk_size = content_size(key, MAX_CHUNK).min(*chunk_size);
+        }
+        Self {
+            transfer,
+            options,
+            compares_keys,
+            limits,
+            sent: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns the key with which new content is encrypted.
+    pub(crate) fn key(&self) -> Option<&EncryptionKey> {
+        self.transfer.files.keys.for_writing()
+    }
+
+    /// Returns the durability as requests state it, where 0 leaves it to the coordinator.
+    pub(crate) fn requested_copies(&self) -> u32 {
+        let durability = self.options.durability.unwrap_or(0);
+        u32::try_from(durability).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the limits for one file, including its quota. This costs a request.
+    pub(crate) async fn limits_for(&self, id: &str) -> Result<UploadLimits, ClientError> {
+        limits(&self.transfer, Some(id)).await
+    }
+
+    /// Returns a name that no other writer uses.
+    pub(crate) fn random_name(&self) -> String {
+        IdempotencyKey::draw(&self.transfer.files.random).to_string()
+    }
+
+    /// Returns the ids of the nodes that have failed recently. New uploads avoid them.
+    pub(crate) fn suspected_nodes(&self) -> Vec<String> {
+        let suspects = self.transfer.suspects.all();
+        suspects.into_iter().map(|(id, _)| id).collect()
+    }
+}
+
+/// Returns the limits of uploads, optionally for one file.
+pub(crate) async fn limits(transfer: &Transfer, id: Option<&str>) -> Result<UploadLimits, ClientError> {
+    let limits = transfer.api.upload_limits(id).await?;
+    for_content(limits, transfer.files.keys.for_writing())
+}
+
+/// Gives the size of a chunk in bytes of content, which is less than the stored size if that is encrypted.
+///
+/// Every write reads the limits, so this is also where it refuses a cluster that would drop its attributes.
+fn for_content(mut limits: UploadLimits, key: Option<&EncryptionKey>) -> Result<UploadLimits, ClientError> {
+    if !limits.can_keep_attributes {
+        let problem = "storing files needs release 0.19 and its data version 16".to_owned();
+        return Err(ClientError::CoordinatorTooOld { problem });
+    }
+    let largest_stored = limits.max_chunk_size.unsigned_abs().min(MAX_CHUNK);
+    limits.max_chunk_size = content_size(key, largest_stored).cast_signed();
+    Ok(limits)
+}
