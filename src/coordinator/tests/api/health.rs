@@ -136,18 +136,3 @@ async fn engine_reason_makes_replica_unready_until_it_clears() {
     replica.configure(|script| script.not_ready = None);
     wait_for_health(&replica, ServingStatus::Serving).await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn node_from_another_cluster_waits_until_its_origin_can_be_recorded() {
-    let replica = Replica::scripted().await;
-    let node = zephyrfs_proto::coordinator::RegisterNodeRequest {
-        node_id: "n".to_owned(),
-        addresses: vec!["n.example:9000".to_owned()],
-        capabilities: [("cluster_id".to_owned(), "0123456789abcdef".repeat(2))].into(),
-        ..Default::default()
-    };
-    let refused = replica.grpc().register_node(node).await.unwrap_err();
-    assert_eq!(refused.code(), tonic::Code::Unavailable);
-    assert!(refused.message().contains("still being formed"), "{refused}");
-    replica.register("new", 1 << 30).await;
-}

@@ -125,7 +125,8 @@ async fn failed_repair_proposal_is_counted_once_and_reserves_no_space() {
 #[tokio::test(flavor = "multi_thread")]
 async fn counts_follow_changes_and_only_missed_events_cause_a_pass() {
     for misses_events in [false, true] {
-        let replica = Replica::scripted().await;
+        // The chunk of a file that can be restored would still count.
+        let replica = Replica::scripted_with(|settings| settings.policy.gc_grace = Duration::ZERO).await;
         set_leader(&replica, "a", 4);
         replica.register("n", 1_000_000_000).await;
         let mut repair = Repair::default();
