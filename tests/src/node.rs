@@ -201,6 +201,14 @@ impl TestNode {
         self.endpoints = self.process.ready().await;
     }
 
+    /// Stops the replica, and starts `program` on the same data with these arguments.
+    pub async fn replace_program(&mut self, program: &Path, arguments: &[&str]) {
+        self.stop().await;
+        self.launch.program = Some(program.to_owned());
+        self.launch.arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+        self.start_again().await;
+    }
+
     /// Pauses repair, once it has started.
     ///
     /// # Panics

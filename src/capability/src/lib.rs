@@ -8,6 +8,14 @@ pub const CHUNKS_HTTP: &str = "chunks-http";
 pub const VERIFIES: &str = "verifies";
 /// The node makes, stores, verifies and decodes shards.
 pub const SHARDS: &str = "shards";
+/// The node checks tickets.
+pub const TICKETS: &str = "tickets";
+/// The node also accepts tickets with a size after the signature, as `.BYTES`.
+pub const TICKET_SIZES: &str = "ticket-sizes";
+/// The node also accepts a signature that several tickets share.
+pub const TICKET_TREES: &str = "ticket-trees";
+/// The public key of the node's vouchers.
+pub const VOUCHER_KEY: &str = "voucher-key";
 /// The node learns the replicas and the CAs, and keeps backups.
 pub const FOLLOWS: &str = "follows-cluster";
 /// Set by the coordinator for a node that has joined with an invitation.

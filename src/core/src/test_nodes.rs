@@ -6,7 +6,9 @@ use std::sync::Arc;
 use crate::encoding::Version;
 use crate::id::NodeId;
 use crate::repair::{BrakePolicy, CodingRules};
-use crate::row::capability::{ADDRESS_CHECKS, CHUNKS_HTTP, JOINED, PUBLIC_IP, RELAY_PREFIX, VERIFIES};
+use crate::row::capability::{
+    ADDRESS_CHECKS, CHUNKS_HTTP, JOINED, PUBLIC_IP, RELAY_PREFIX, TICKETS, VERIFIES,
+};
 use crate::row::stored::StoredNode;
 use crate::row::{
     AfterDrain, Cause, ChunkCopy, ChunkRow, Contact, CopyState, DesiredState, DiskState, Drain, Form,
@@ -81,6 +83,7 @@ pub(crate) fn volunteer(id: &str, public_ip: &str, routes: &[(&str, &str)]) -> T
     let checks: Vec<_> = routes.iter().map(|(_, check)| *check).collect();
     let mut node = store(id)
         .capability(JOINED, "1")
+        .capability(TICKETS, "1")
         .capability(PUBLIC_IP, public_ip)
         .capability(ADDRESS_CHECKS, &checks.join(" "));
     node.row.addresses.clear();

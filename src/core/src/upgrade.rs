@@ -102,6 +102,16 @@ impl UpgradeStep {
         ))
     }
 
+    /// Returns the step while `gate` may hold the version back. Data that is too old to serve is upgraded in any case.
+    #[must_use]
+    pub fn unless_held(self, current: Version, gate: &UpgradeGate) -> Self {
+        if self == Self::Done || current < Version::OLDEST_SERVED {
+            return self;
+        }
+        let reason = gate.request().and_then(|request| request.held_for.clone());
+        reason.map_or(self, Self::Wait)
+    }
+
     /// Returns the version of the cluster as operators see it.
     pub fn describe(self, current: Version) -> ClusterVersion {
         let pending = match self {
@@ -133,6 +143,7 @@ pub struct UpgradeGate(Option<Arc<Mutex<Request>>>);
 struct Request {
     term: Option<u64>,
     is_granted: bool,
+    held_for: Option<String>,
 }
 
 impl UpgradeGate {
@@ -148,12 +159,17 @@ impl UpgradeGate {
             return due_in.is_some();
         };
         if request.term != due_in {
-            *request = Request {
-                term: due_in,
-                is_granted: false,
-            };
+            request.term = due_in;
+            request.is_granted = false;
         }
         request.is_granted
+    }
+
+    /// Keeps the version for a reason that operators see, however long all replicas have supported a newer one. `None` ends that.
+    pub fn hold(&self, reason: Option<String>) {
+        if let Some(mut request) = self.request() {
+            request.held_for = reason;
+        }
     }
 
     /// Returns true if an upgrade waits in this term.
@@ -255,6 +271,18 @@ mod tests {
         let refusal = waiting.describe(Version(5)).refusal().unwrap();
         assert!(refusal.contains("a release before 0.19 runs on b;"), "{refusal}");
         assert_eq!(UpgradeStep::Done.describe(Version::OLDEST_SERVED).refusal(), None);
+    }
+
+    #[test]
+    fn held_gate_keeps_only_a_version_that_can_be_served() {
+        let gate = super::UpgradeGate::closed();
+        let due = UpgradeStep::RaiseTo(Version(99));
+        let step = |current| due.clone().unless_held(current, &gate);
+        gate.hold(Some("old nodes".to_owned()));
+        assert_eq!(reason(step(Version::OLDEST_SERVED)), "old nodes");
+        assert_eq!(step(Version(1)), due);
+        gate.hold(None);
+        assert_eq!(step(Version::OLDEST_SERVED), due);
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod dishonest;
 mod following;
 mod missed_revocations;
 mod network;
+mod older_programs;
 mod own_certificate;
 mod policies;
 mod provider;

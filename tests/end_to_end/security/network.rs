@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use zephyrfs_tests::{ProcessOutput, Rest, TestAuthority, TestNode, TestStore, run_to_end, until};
+use zephyrfs_tests::{ProcessOutput, Rest, TestAuthority, TestNode, TestStore, binary, run_to_end, until};
 
 use super::roles::start_with;
 
@@ -48,6 +48,10 @@ impl Network {
     }
 
     pub(super) async fn add_store(&mut self) {
+        self.add_store_of(&binary("store")).await;
+    }
+
+    pub(super) async fn add_store_of(&mut self, program: &Path) {
         let id = format!("s{}", self.stores.len());
         self.authority.issue(&id, "node");
         let [certificate, key, ca] =
@@ -65,7 +69,7 @@ impl Network {
             &ca,
         ];
         self.stores
-            .push(TestStore::start(&[self.grpc_url()], &options).await);
+            .push(TestStore::start_program(program, &[self.grpc_url()], &options).await);
     }
 
     pub(super) fn grpc_url(&self) -> String {

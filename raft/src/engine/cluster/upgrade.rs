@@ -79,6 +79,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             .map(|(id, name)| reports.of(id, name))
             .collect();
         UpgradeStep::next(current, self.newest_version, &replicas, reports.common(), delay)
+            .unless_held(current, &self.timing.upgrade_gate)
     }
 
     /// Returns the lowest version that a new replica must support. `None` if this leader may not have applied all

@@ -29,7 +29,7 @@ use super::start_report::report_start;
 use super::task_groups::TaskGroups;
 use super::tls::Tls;
 use super::{disk_space, memory, settings};
-use crate::config::{AuthMode, Config, DatabaseEngine};
+use crate::config::{Config, DatabaseEngine};
 
 /// Time for a new connection to the peer port to send the HTTP/2 preface.
 const PEER_PREFACE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -279,7 +279,7 @@ impl<'c> Parts<'c> {
     pub(super) fn start_jobs(&self, service: &Arc<Service>, jobs: &Jobs) -> Result<(), AppError> {
         let config = self.config;
         service.start_jobs(jobs);
-        if config.auth.mode != AuthMode::Off && config.database.engine == DatabaseEngine::Postgres {
+        if config.is_secure() && config.database.engine == DatabaseEngine::Postgres {
             let access = Arc::clone(&service.access);
             self.tasks
                 .background

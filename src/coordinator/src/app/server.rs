@@ -12,6 +12,7 @@ use zephyrfs_api::spans::SpanExport;
 use zephyrfs_core::Engine;
 use zephyrfs_core::upgrade::UpgradeGate;
 use zephyrfs_server::{SignalThread, StopSignal};
+use zephyrfs_service::Service;
 use zephyrfs_service::jobs::{Jobs, UpgradeBackup};
 
 use super::error::AppError;
@@ -66,6 +67,9 @@ pub(super) async fn run(config: &Config, mut signals: SignalThread) -> Result<()
     }
     let serving = async {
         opened.wait_until_ready().await?;
+        if config.is_secure() {
+            hold_upgrade_for_old_nodes(&parts, &service, upgrade_gate.clone());
+        }
         jobs.start(UpgradeBackup::new(Arc::clone(&service.backups), upgrade_gate));
         wait_for_upgrade(&*engine).await;
         parts.start_jobs(&service, &jobs)?;
@@ -106,6 +110,14 @@ pub(super) async fn run(config: &Config, mut signals: SignalThread) -> Result<()
     closed?;
     tracing::info!("Coordinator stopped");
     Ok(())
+}
+
+fn hold_upgrade_for_old_nodes(parts: &Parts<'_>, service: &Service, gate: UpgradeGate) {
+    // With a short `cluster.upgrade_after`, the version could rise before the first check.
+    gate.hold(Some("checking the storage nodes".to_owned()));
+    let health = Arc::clone(&service.health);
+    let hold = move || async move { health.hold_upgrade_for_old_nodes(&gate).await };
+    parts.tasks.background.supervise("check for old nodes", hold);
 }
 
 /// Waits while the data is too old to serve, and logs each new reason.

@@ -150,6 +150,7 @@ pub(super) fn limits(config: &Config) -> Limits {
 /// Returns the settings of the service.
 pub(super) fn service(config: &Config) -> Settings {
     Settings {
+        is_secure: config.is_secure(),
         node_backup_interval: config
             .backup
             .recovery_key_file

@@ -56,6 +56,11 @@ pub(crate) struct Config {
 }
 
 impl Config {
+    /// Returns true if the cluster uses TLS or credentials, so that storage nodes may ask for tickets.
+    pub(crate) fn is_secure(&self) -> bool {
+        self.tls.mode != TlsMode::Off || self.auth.mode != AuthMode::Off
+    }
+
     /// Returns true if this replica listens for others. PostgreSQL instances communicate through the database instead.
     pub(crate) fn has_peers(&self) -> bool {
         self.database.engine == DatabaseEngine::Redb

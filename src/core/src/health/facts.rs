@@ -72,6 +72,8 @@ pub struct HealthSettings {
     pub node_inactive_after: Millis,
     /// Longest time for which repair waits for an inactive node.
     pub repair_delay: Millis,
+    /// The cluster uses TLS or credentials, so its nodes are expected to check tickets.
+    pub is_secure: bool,
 }
 
 impl<'a> Facts<'a> {

@@ -14,6 +14,7 @@ mod replicas;
 #[cfg(test)]
 mod tests;
 mod text;
+mod tickets;
 mod uploads;
 
 pub use answer::{Answer, Answers, Caveat, Grade};
@@ -25,6 +26,7 @@ pub use problem::{Details, ExpiringCertificate, Problem, ProblemKind, Severity};
 pub use replicas::{ReplicaFacts, ReplicaProblem, replica_problems};
 pub use text::describe_links;
 pub use text::first_names;
+pub use tickets::{condition_by_tickets, nodes_without_tickets};
 pub use uploads::{CanStore, Prospect, Space};
 
 use crate::units::Millis;

@@ -38,6 +38,9 @@ pub(super) fn assess(facts: &Facts<'_>) -> NodeFindings {
         if is_needed(node.row) && nodes.is_local(node.id) {
             kinds.push(ProblemKind::NodesLocal);
         }
+        if facts.settings.is_secure && is_needed(node.row) && node.row.lacks_tickets() {
+            kinds.push(ProblemKind::NodesWithoutTickets);
+        }
         if is_doubted(node, &kinds, facts) {
             doubted.push(node.id.clone());
         }
@@ -75,7 +78,7 @@ pub fn is_nearly_full(node: &NodeRow, beat: Option<&HeartbeatRow>) -> bool {
 }
 
 /// A removed or drained node may be switched off.
-fn is_needed(node: &NodeRow) -> bool {
+pub(super) fn is_needed(node: &NodeRow) -> bool {
     !node.is_removed() && !node.is_drained()
 }
 
@@ -136,7 +139,12 @@ fn is_doubted(node: NodeLiveness<'_>, problems: &[ProblemKind], facts: &Facts<'_
         Some(failed_at) => facts
             .counts
             .is_some_and(|counts| failed_at.plus(VIEW_AGE) > counts.complete_at),
-        None => problems.contains(&ProblemKind::NodesInDoubt) || problems.contains(&ProblemKind::SharedId),
+        None => problems.iter().any(|kind| {
+            matches!(
+                kind,
+                ProblemKind::NodesInDoubt | ProblemKind::SharedId | ProblemKind::NodesWithoutTickets
+            )
+        }),
     }
 }
 

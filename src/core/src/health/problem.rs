@@ -63,6 +63,7 @@ problem_kinds! {
     UnderReplicated, "under_replicated", Warning;
     PoorlySpread, "poorly_spread", Warning;
     RepairPaused, "repair_paused", Warning;
+    NodesWithoutTickets, "nodes_without_tickets", Warning;
     NodesDead, "nodes_dead", Warning;
     NodesUnreachable, "nodes_unreachable", Warning;
     NodesLocal, "nodes_local", Warning;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::capability::{DISK_FAULT, INCARNATION, SHARDS};
+use super::capability::{DISK_FAULT, INCARNATION, SHARDS, TICKETS};
 use super::route::Routing;
 use super::stored::StoredNode;
 use super::{
@@ -225,6 +225,11 @@ impl NodeRow {
         self.addresses
             .iter()
             .any(|address| address.get(..8).is_some_and(is_https))
+    }
+
+    /// Returns true if clients would show the node tickets, but it does not say that it checks them, like `store` before 0.13.
+    pub fn lacks_tickets(&self) -> bool {
+        self.kind().serves_only_http() && !self.capabilities.contains_key(TICKETS) && self.serves_https()
     }
 
     /// Returns true if the node makes, stores, verifies and decodes shards.

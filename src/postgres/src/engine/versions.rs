@@ -63,6 +63,7 @@ impl PostgresEngine {
             common,
             delay,
         )
+        .unless_held(seen.version, &self.options.upgrade_gate)
     }
 
     /// Data version for operators.

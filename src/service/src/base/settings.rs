@@ -55,6 +55,8 @@ section! {
         /// move copies from full to empty nodes while no repair is pending
         rebalance: bool = default("true", Kind::Boolean),
     } derived {
+        /// The cluster uses TLS or credentials.
+        is_secure: bool = false,
         /// Interval of backups on storage nodes; `None` if they are off.
         node_backup_interval: Option<Duration> = None,
     }
@@ -168,6 +170,7 @@ impl Settings {
             two_heartbeats: Millis::from((self.heartbeat_interval + self.heartbeat_flush) * 2),
             node_inactive_after: self.node_inactive_after.into(),
             repair_delay: self.repair_delay.into(),
+            is_secure: self.is_secure,
         }
     }
 

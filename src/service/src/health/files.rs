@@ -2,6 +2,7 @@
 
 use zephyrfs_core::copies::{Condition, readable_on};
 use zephyrfs_core::engine::At;
+use zephyrfs_core::health::{condition_by_tickets, nodes_without_tickets};
 use zephyrfs_core::id::{ChunkId, FileId};
 use zephyrfs_core::row::{ChunkRow, FileRow};
 use zephyrfs_core::{NodeMap, ReadSet, View};
@@ -60,6 +61,8 @@ impl Health {
             .read("the files' chunks", deadline, sifting)
             .await?
             .into_iter();
+        // The engine counts the copies on those nodes.
+        let has_old_nodes = self.base.settings().is_secure && !nodes_without_tickets(&node_map).is_empty();
         let mut settled = Vec::new();
         let (mut reads, mut chunks, mut next_page_token) = (ReadSet::default(), 0, page.next_page_token);
         for item in page.items {
@@ -67,7 +70,7 @@ impl Health {
                 next_page_token = reads.file_chunks.last().map(|(id, _)| encode_token(id.as_str()));
                 break;
             }
-            if are_settled.next() == Some(true) {
+            if are_settled.next() == Some(true) && !has_old_nodes {
                 settled.push((item.id, item.file.chunks.len()));
                 continue;
             }
@@ -140,14 +143,19 @@ impl Health {
         node_map: &NodeMap,
         is_restoring: bool,
     ) -> Result<Vec<(Condition, &'v ChunkId, &'v ChunkRow)>, ServiceError> {
-        let wanted = self.base.settings().replication_factor as usize;
+        let settings = self.base.settings();
+        let wanted = settings.replication_factor as usize;
         let mut affected = Vec::new();
         for entry in file.chunks.iter() {
             let (id, row) = view
                 .chunks
                 .get_key_value(&entry.id)
                 .ok_or_else(|| inconsistent_state(&format!("chunk {} of a file does not exist", entry.id)))?;
-            match Condition::of(row, node_map, wanted) {
+            let mut condition = Condition::of(row, node_map, wanted);
+            if settings.is_secure {
+                condition = condition.max(condition_by_tickets(row, node_map));
+            }
+            match condition {
                 condition if is_restoring => affected.push((condition.max(Condition::Unconfirmed), id, row)),
                 Condition::Healthy => {}
                 condition => affected.push((condition, id, row)),

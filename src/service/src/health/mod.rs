@@ -3,6 +3,7 @@
 mod facts;
 mod files;
 mod summary;
+mod tickets;
 mod why;
 
 use std::sync::Arc;

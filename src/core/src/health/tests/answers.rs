@@ -40,6 +40,7 @@ fn files_are_readable_only_by_current_counts_without_doubt() {
     let single_copies = || healthy().spread(ONE_COPY);
     let rows = [
         (healthy(), Good, "yes"),
+        (single_copies().node(super::with_https("a")), Unknown, in_doubt),
         (healthy().chunks(Condition::Degraded, 5, 2), Good, "yes"),
         (healthy().with(|scene| scene.count_age_seconds = 30), Good, "yes"),
         (

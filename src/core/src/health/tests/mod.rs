@@ -29,6 +29,7 @@ struct Scene {
     replication_factor: u32,
     policy_copies: BTreeSet<u32>,
     is_restoring: bool,
+    is_secure: bool,
     unknown_chunks: u64,
     full_disks: FullDisks,
     backups: BackupFacts,
@@ -54,6 +55,7 @@ fn healthy() -> Scene {
         replication_factor: 3,
         policy_copies: BTreeSet::new(),
         is_restoring: false,
+        is_secure: true,
         unknown_chunks: 0,
         full_disks: FullDisks::default(),
         backups: BackupFacts::default(),
@@ -64,6 +66,12 @@ fn healthy() -> Scene {
         later_nodes: Vec::new(),
     };
     scene.spread(Spread([1, 1, 1, 3, 3]))
+}
+
+fn with_https(id: &str) -> TestNode {
+    let mut node = store(id);
+    node.row.addresses = vec![format!("https://{id}")];
+    node
 }
 
 impl Scene {
@@ -129,6 +137,7 @@ impl Scene {
                 two_heartbeats: Millis::from_seconds(22),
                 node_inactive_after: Millis::from_seconds(60),
                 repair_delay: Millis::from_seconds(900),
+                is_secure: self.is_secure,
             },
             nodes: &node_map(self.nodes.clone()),
             cluster: Some(&self.cluster),

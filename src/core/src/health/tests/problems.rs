@@ -131,6 +131,18 @@ fn rows_of_nodes() -> Vec<Row> {
             ["nodes_dead, 1: Storage nodes are inactive: a"],
         ),
         row(with(store("a").removed()), []),
+        row(
+            with(super::with_https("a")),
+            [
+                "nodes_without_tickets, 1: Storage nodes are too old to check tickets, so their copies cannot be read: a",
+            ],
+        ),
+        row(with(super::with_https("a").capability("tickets", "1")), []),
+        row(with(super::with_https("a").drained()), []),
+        row(
+            with(super::with_https("a")).with(|scene| scene.is_secure = false),
+            [],
+        ),
         row(with(faulty("a").drained().silent_for(100)), []),
         row(
             mass_failure.into_iter().fold(healthy(), Scene::node),

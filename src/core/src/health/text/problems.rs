@@ -102,6 +102,9 @@ impl ProblemKind {
             Self::UnderReplicated => "Chunks stay under-replicated",
             Self::PoorlySpread => "Chunks have their copies in too few failure domains",
             Self::RepairPaused => "Repair is paused",
+            Self::NodesWithoutTickets => {
+                "Storage nodes are too old to check tickets, so their copies cannot be read"
+            }
             Self::NodesDead => "Storage nodes are inactive",
             Self::NodesUnreachable => "Copies on storage nodes fail verification",
             Self::NodesLocal => "Storage nodes may be out of reach for clients outside their networks",
@@ -186,6 +189,10 @@ impl ProblemKind {
                  fsck --unhealthy`."
             }
             Self::RepairPaused => "Lost copies are not replaced until you run `coordinator repair resume`.",
+            Self::NodesWithoutTickets => {
+                "Upgrade `store` on them, or decommission them. Other node programs need the capability `tickets`. \
+                 Until then, an upgrade from 0.19 keeps its data version, so that you can roll back."
+            }
             Self::NodesDead => "Start the node, or remove it with `coordinator node decommission ID`.",
             Self::NodesUnreachable => "Check the node's advertised address, firewall and disks.",
             Self::NodesLocal => {
