@@ -52,7 +52,7 @@ impl Links {
         coordinators.first().ok_or(LinksError::NoCoordinator)?;
         Ok(Self {
             coordinators: Coordinators::new(coordinators, credentials)?,
-            nodes: NodeClient::new(user_agent, &credentials.files, credentials.token.clone())?,
+            nodes: NodeClient::new(user_agent, &credentials.files, None)?,
         })
     }
 

@@ -29,7 +29,6 @@ const PAUSE: Duration = Duration::from_secs(120);
 pub(crate) struct BatchKey {
     pub(crate) url: Url,
     pub(crate) server_name: Option<Arc<str>>,
-    pub(crate) shows_certificate: bool,
     /// Reads must not wait for syncs.
     pub(crate) is_write: bool,
 }

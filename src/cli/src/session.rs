@@ -59,13 +59,13 @@ impl<'w> Session<'w> {
     /// # Errors
     /// `Local` if a file with credentials cannot be used.
     pub fn files(&self) -> Result<Files, CliError> {
-        let Credentials { files, token } = self
+        let Credentials { files, .. } = self
             .args
             .credentials
             .read()
             .map_err(|error| CliError::Local(error.to_string()))?;
         let client = Arc::clone(&self.client);
-        let nodes = NodeClient::new(USER_AGENT, &files, token)?;
+        let nodes = NodeClient::new(USER_AGENT, &files, None)?;
         Ok(match self.chosen_timeout {
             Some(timeout) => Files::new(client, nodes.with_timeout(timeout)).with_timeout(timeout),
             None => Files::new(client, nodes),

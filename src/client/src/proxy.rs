@@ -109,7 +109,6 @@ impl Proxy {
                 ..self.common.clone()
             }),
             client: Arc::new(self.replicas.client().for_caller(headers)),
-            nodes: Arc::new(self.files.nodes.for_caller(token)),
             ..self.files.clone()
         };
         Caller {

@@ -32,7 +32,6 @@ mod subject;
 pub mod succession;
 #[cfg(test)]
 mod tests;
-mod ticket;
 mod token;
 mod voucher;
 
@@ -55,6 +54,5 @@ pub use loaded::{Port, Validity};
 pub use role::{Extent, Grant, Permission, Role};
 pub use rustls::ClientConfig;
 pub use subject::{ORGANIZATION_PREFIX, REPLICA, Subject, serial_number};
-pub use ticket::{TICKET_VALIDITY, Ticket, secret_digest};
-pub use token::{InvalidToken, PREFIX as TOKEN_PREFIX, Token, token_id};
+pub use token::{InvalidToken, PREFIX as TOKEN_PREFIX, Token, secret_digest, token_id};
 pub use voucher::{SignedVoucher, VOUCHER_KEY_CAPABILITY, Voucher};

@@ -4,13 +4,13 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use hyper::header::HeaderValue;
 use parking_lot::Mutex;
 
 use crate::error::TlsError;
-use crate::{files, ticket};
+use crate::files;
 
 /// Time after which the file of a token is read again.
 const MAX_AGE: Duration = Duration::from_secs(1);
@@ -61,27 +61,19 @@ impl Token {
         last.0.clone()
     }
 
-    /// Returns a new legacy ticket, which identifies the client to all storage nodes; `None` if no coordinator created the token.
-    pub fn ticket(&self) -> Option<Self> {
-        self.with_parts(|id, secret| ticket::issue(id, secret, SystemTime::now()))?
-            .parse()
-            .ok()
-    }
-
     /// Returns proof that the owner of a certificate has this token. It is useless without the certificate's key, and ends with the token.
+    /// `None` if no coordinator created the token.
     pub fn relay_pass(&self, certificate: &[u8]) -> Option<String> {
-        self.with_parts(|_, secret| {
-            crate::joined::relay_pass(&ticket::secret_digest(secret), certificate).to_string()
-        })
-    }
-
-    /// Passes the id and the secret to `derive`; `None` if no coordinator created the token.
-    fn with_parts(&self, derive: impl FnOnce(&str, &str) -> String) -> Option<String> {
         let header = self.header();
         let text = header.to_str().ok()?.strip_prefix("Bearer ")?;
-        let (id, secret) = text.strip_prefix(PREFIX)?.split_once('_')?;
-        Some(derive(id, secret))
+        let (_, secret) = text.strip_prefix(PREFIX)?.split_once('_')?;
+        Some(crate::joined::relay_pass(&secret_digest(secret), certificate).to_string())
     }
+}
+
+/// Returns the digest of the secret part of a token, which coordinators store.
+pub fn secret_digest(secret: &str) -> [u8; 32] {
+    *blake3::hash(secret.as_bytes()).as_bytes()
 }
 
 fn read(path: &Path) -> Result<HeaderValue, TlsError> {

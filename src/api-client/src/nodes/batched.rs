@@ -30,7 +30,6 @@ impl NodeClient {
         let lane = self.batches.enter(BatchKey {
             url: route.url,
             server_name: self.server_name.clone(),
-            shows_certificate: route.certified.is_some(),
             is_write,
         });
         let authorization = route.ticket.map(|ticket| ticket.header().as_bytes().to_vec());
@@ -41,7 +40,7 @@ impl NodeClient {
             wants_receipt: wanted.receipt,
             wants_voucher: wanted.voucher,
         };
-        let http = route.certified.unwrap_or(&self.pools).lasting.clone();
+        let http = self.pools.lasting.clone();
         let mut within = self.timeout / 4;
         if !is_write {
             within = within.min(READ_BATCH_TIME);

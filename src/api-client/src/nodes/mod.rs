@@ -78,7 +78,7 @@ const MAX_REASON: usize = 300;
 pub struct NodeClient {
     /// Shows no certificate.
     pools: Pools,
-    pass: Pass,
+    ticket: Option<Token>,
     timeout: Duration,
     stalls: Arc<Stalls>,
     joined: Arc<Mutex<JoinedNodes>>,
@@ -89,58 +89,37 @@ pub struct NodeClient {
     has_transport: bool,
 }
 
-/// The credentials that the client shows to a node.
-#[derive(Debug, Clone)]
-enum Pass {
-    /// A ticket of the coordinator.
-    Ticket(Token),
-    /// Its own credentials, which are valid for all chunks.
-    Legacy {
-        /// Shows its certificate.
-        certified: Option<Pools>,
-        /// The node gets a ticket made from it, because it could abuse the token itself.
-        token: Option<Token>,
-    },
-}
-
-impl Pass {
-    const NONE: Self = Self::Legacy {
-        certified: None,
-        token: None,
-    };
-}
-
 impl NodeClient {
-    /// Creates a client. Without [a ticket](Self::with_ticket), it uses legacy access: the certificate in `files`, or the token.
+    /// Creates a client that trusts the CA in `files`. Nodes are shown only [tickets](Self::with_ticket), so neither the
+    /// certificate in `files` nor the token is used.
     ///
     /// # Errors
     /// If the files cannot be used.
     pub fn new(
         user_agent: &'static str,
         files: &ClientFiles,
-        token: Option<Token>,
+        _token: Option<Token>,
     ) -> Result<Self, ClientError> {
-        let build = |files: &ClientFiles| {
-            Pools::by_host(user_agent, &files.config("http/1.1").map_err(ClientError::Tls)?)
-        };
-        let pools = build(&ClientFiles {
+        let anonymous = ClientFiles {
             ca: files.ca.clone(),
             identity: None,
-        })?;
-        let certified = files.identity.as_ref().map(|_| build(files)).transpose()?;
-        Ok(Self::with_pools(pools, Pass::Legacy { certified, token }))
+        };
+        Self::with_tls(
+            user_agent,
+            &anonymous.config("http/1.1").map_err(ClientError::Tls)?,
+        )
     }
 
-    /// Creates a client without credentials.
+    /// Creates a client with these TLS settings.
     #[doc(hidden)]
     pub fn with_tls(user_agent: &str, tls: &ClientConfig) -> Result<Self, ClientError> {
-        Ok(Self::with_pools(Pools::by_host(user_agent, tls)?, Pass::NONE))
+        Ok(Self::with_pools(Pools::by_host(user_agent, tls)?))
     }
 
-    fn with_pools(pools: Pools, pass: Pass) -> Self {
+    fn with_pools(pools: Pools) -> Self {
         Self {
             pools,
-            pass,
+            ticket: None,
             timeout: STALL_TIMEOUT,
             stalls: Arc::default(),
             joined: Arc::default(),
@@ -150,7 +129,7 @@ impl NodeClient {
         }
     }
 
-    /// Creates a client without credentials that sends all requests through `transport` instead of the network.
+    /// Creates a client that sends all requests through `transport` instead of the network.
     ///
     /// # Errors
     /// If no HTTP client can be created.
@@ -165,7 +144,7 @@ impl NodeClient {
         };
         Ok(Self {
             has_transport: true,
-            ..Self::with_pools(Pools::new(|_| Ok(http.clone()))?, Pass::NONE)
+            ..Self::with_pools(Pools::new(|_| Ok(http.clone()))?)
         })
     }
 
@@ -180,34 +159,17 @@ impl NodeClient {
     #[must_use]
     pub fn without_reuse(mut self) -> Self {
         self.pools.stop_reuse();
-        if let Pass::Legacy {
-            certified: Some(pools),
-            ..
-        } = &mut self.pass
-        {
-            pools.stop_reuse();
-        }
         self.batches = Arc::default();
         self
     }
 
-    /// Returns a client whose legacy access is that of a token.
-    #[doc(hidden)]
-    pub fn for_caller(&self, token: Option<Token>) -> Self {
-        Self {
-            pass: Pass::Legacy {
-                certified: None,
-                token,
-            },
-            ..self.clone()
-        }
-    }
-
-    /// Returns a client that shows only this ticket of the coordinator. An empty one stands for legacy access.
+    /// Returns a client that shows only this ticket of the coordinator.
     #[must_use]
     pub fn with_ticket(&self, ticket: &str) -> Self {
-        let pass = ticket.parse().map_or_else(|_| self.pass.clone(), Pass::Ticket);
-        Self { pass, ..self.clone() }
+        Self {
+            ticket: ticket.parse().ok(),
+            ..self.clone()
+        }
     }
 
     /// Like [`Self::with_ticket`], for the ticket at a position of a response. This also reaches nodes that have joined with an invitation.
@@ -223,10 +185,6 @@ impl NodeClient {
             client.pools = self.joined.lock().pools(name, issued, &self.pools.fresh.client)?;
         }
         client.server_name = Some(name.as_str().into());
-        // A volunteer must not get credentials that are valid at other nodes.
-        if matches!(client.pass, Pass::Legacy { .. }) {
-            client.pass = Pass::NONE;
-        }
         Ok(client)
     }
 

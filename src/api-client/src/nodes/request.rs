@@ -6,7 +6,7 @@ use zephyrfs_runtime::text::ends_in_folder;
 use zephyrfs_tls::Token;
 
 use super::pools::Pools;
-use super::{NodeClient, NodeError, Pass};
+use super::{NodeClient, NodeError};
 use crate::transport::TransportError;
 
 impl NodeClient {
@@ -17,12 +17,8 @@ impl NodeClient {
         chunk: &str,
     ) -> Result<NodeRequest<'_>, NodeError> {
         let (id, node) = split_node(chunk);
-        let Route {
-            url,
-            certified,
-            ticket,
-        } = self.route(address, id, node)?;
-        let pools = certified.unwrap_or(&self.pools);
+        let Route { url, ticket } = self.route(address, id, node)?;
+        let pools = &self.pools;
         let mut builder = pools.fresh.client.request(method, url);
         if let Some(ticket) = ticket {
             builder = builder.header(AUTHORIZATION, ticket.header());
@@ -42,32 +38,12 @@ impl NodeClient {
         let mut url = base.ok_or_else(|| {
             NodeError::unreachable(address, "this is not a storage node address".to_owned())
         })?;
-        let is_encrypted = url.scheme() == "https";
-        let has_path = url.path() != "/";
-
         if let Ok(mut path) = url.path_segments_mut() {
             path.pop_if_empty().extend(["chunks", id]);
         }
         url.set_query(node.map(|node| format!("node={node}")).as_deref());
-        let mut route = Route {
-            url,
-            certified: None,
-            ticket: None,
-        };
-        if !is_encrypted {
-            return Ok(route);
-        }
-        match &self.pass {
-            Pass::Ticket(ticket) => route.ticket = Some(ticket.clone()),
-            Pass::Legacy { certified, token } => {
-                route.ticket = token.as_ref().and_then(Token::ticket);
-                // Below a path may be another service that trusts the certificate.
-                if !has_path {
-                    route.certified = certified.as_ref();
-                }
-            }
-        }
-        Ok(route)
+        let ticket = self.ticket.as_ref().filter(|_| url.scheme() == "https");
+        Ok(Route { url, ticket })
     }
 }
 
@@ -98,8 +74,7 @@ impl NodeRequest<'_> {
 /// The URL and the credentials of a request.
 pub(super) struct Route<'c> {
     pub(super) url: Url,
-    pub(super) certified: Option<&'c Pools>,
-    pub(super) ticket: Option<Token>,
+    pub(super) ticket: Option<&'c Token>,
 }
 
 /// Splits the result of [`NodeClient::on_node`].
@@ -118,8 +93,8 @@ mod tests {
     #[test]
     fn address_and_id_cannot_choose_the_path_or_expose_a_ticket() {
         let token = "zfs_0_1".parse().ok();
-        let legacy = NodeClient::new("test", &ClientFiles::default(), token).unwrap();
-        for nodes in [legacy.with_ticket("zfc_x"), legacy] {
+        let with_token = NodeClient::new("test", &ClientFiles::default(), token).unwrap();
+        for (nodes, has_ticket) in [(with_token.with_ticket("zfc_x"), true), (with_token, false)] {
             let build = |address, chunk| {
                 Some(
                     nodes
@@ -143,7 +118,7 @@ mod tests {
                 assert_eq!(request.url().as_str(), url);
                 assert_eq!(
                     request.headers().contains_key("authorization"),
-                    url.starts_with("https")
+                    has_ticket && url.starts_with("https")
                 );
             }
             for address in [
