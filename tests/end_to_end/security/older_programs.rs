@@ -9,7 +9,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_tests::{TestAuthority, TestNode, binary, until};
 
 use super::network::{Network, file, hash};
-use crate::released::complete_releases;
+use crate::released::current_release;
 
 /// Registers the node `old`, at a port where nothing answers.
 async fn register(network: &Network, port: &TcpListener, capabilities: &Value) {
@@ -62,7 +62,7 @@ async fn file_on_a_node_without_tickets_is_not_healthy() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
 async fn node_without_tickets_keeps_the_rollback_possible() {
-    let release = complete_releases().pop().unwrap();
+    let release = current_release();
     let authority = TestAuthority::new();
     authority.issue("server", "replica");
     authority.issue("operator", "operator");
@@ -126,7 +126,7 @@ async fn node_without_tickets_keeps_the_rollback_possible() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
 async fn released_clients_and_nodes_need_only_tickets() {
-    let release = complete_releases().pop().unwrap();
+    let release = current_release();
     let mut network = Network::start(1, &["coordinator.heartbeat_interval=300ms"]).await;
     network.add_store_of(&release.binary("store")).await;
     let token = network.token("user", "client", &[]).await;

@@ -307,6 +307,9 @@ fn rows_of_the_directory() -> Vec<Row> {
                 .node(
                     store("a")
                         .capability("follows-cluster", "1")
+                        .capability("known-replicas", "")
+                        .capability("known-cas", "")
+                        .capability("certificate-ca", "")
                         .capability("newer-backup-of", "255"),
                 )
                 .with(|scene| scene.cluster.is_on_hold = true),
