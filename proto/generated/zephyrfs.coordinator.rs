@@ -88,6 +88,114 @@ pub struct NodeHeartbeatRequest {
     pub node_id: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
     pub stats: ::core::option::Option<NodeStats>,
+    /// If not set, the recorded state stays. Otherwise, send it with every heartbeat.
+    #[prost(message, optional, tag = "3")]
+    pub connectivity: ::core::option::Option<Connectivity>,
+}
+/// The state of a node's line. It replaces what the node has registered in the capabilities `traffic`, `address-checks` and
+/// `public-ip`, and needs no inventory.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Connectivity {
+    /// What is left of the monthly traffic.
+    #[prost(enumeration = "connectivity::Allowance", tag = "1")]
+    pub allowance: i32,
+    /// The check of each address. The whole message is ignored unless the node has registered as many in `address-checks`.
+    #[prost(enumeration = "connectivity::Check", repeated, tag = "2")]
+    pub checks: ::prost::alloc::vec::Vec<i32>,
+    /// The `public_ip` that CheckAddress returns; empty if there is none.
+    #[prost(string, tag = "3")]
+    pub public_ip: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Connectivity`.
+pub mod connectivity {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Allowance {
+        /// Enough traffic is left, or there is no limit.
+        Available = 0,
+        /// The node takes no new chunks, and keeps the rest of its traffic for last copies.
+        Reserve = 1,
+        /// The node refuses all reads.
+        Exhausted = 2,
+    }
+    impl Allowance {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Available => "AVAILABLE",
+                Self::Reserve => "RESERVE",
+                Self::Exhausted => "EXHAUSTED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "AVAILABLE" => Some(Self::Available),
+                "RESERVE" => Some(Self::Reserve),
+                "EXHAUSTED" => Some(Self::Exhausted),
+                _ => None,
+            }
+        }
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Check {
+        /// There was no handshake.
+        Untested = 0,
+        /// The handshake succeeded, and the host has a public IPv4 address.
+        Public = 1,
+        /// It succeeded at a private or an IPv6 address.
+        Reached = 2,
+        /// It failed.
+        Failed = 3,
+    }
+    impl Check {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Untested => "UNTESTED",
+                Self::Public => "PUBLIC",
+                Self::Reached => "REACHED",
+                Self::Failed => "FAILED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "UNTESTED" => Some(Self::Untested),
+                "PUBLIC" => Some(Self::Public),
+                "REACHED" => Some(Self::Reached),
+                "FAILED" => Some(Self::Failed),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeHeartbeatResponse {
@@ -101,6 +209,9 @@ pub struct NodeHeartbeatResponse {
     /// As in RegisterNodeResponse. It changes if the coordinator is configured differently.
     #[prost(uint32, tag = "4")]
     pub heartbeat_interval_ms: u32,
+    /// The request had `connectivity`, and the cluster records that: it has data version 17. Otherwise, register such changes.
+    #[prost(bool, tag = "5")]
+    pub records_connectivity: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegisterFileRequest {
@@ -1172,7 +1283,7 @@ pub mod heartbeat_result {
         Unspecified = 0,
         /// The heartbeat was accepted, and the node has tasks.
         Tasks = 1,
-        /// The node is unknown or was unregistered: it must register.
+        /// The node is unknown, was unregistered, or has to send an inventory: it must register.
         Register = 2,
         /// The heartbeat is malformed and was ignored. The message names the field.
         Malformed = 3,

@@ -196,11 +196,13 @@ async fn nine_original_rpcs_return_what_existing_nodes_expect() {
     let beat = pb::NodeHeartbeatRequest {
         node_id: "n3".to_owned(),
         stats: Some(stats),
+        connectivity: None,
     };
     assert!(grpc.node_heartbeat(beat).await.unwrap().into_inner().success);
     let beat = pb::NodeHeartbeatRequest {
         node_id: "unknown".to_owned(),
         stats: None,
+        connectivity: None,
     };
     assert!(!grpc.node_heartbeat(beat).await.unwrap().into_inner().success);
 

@@ -57,6 +57,11 @@ pub trait Node: Send + Sync + 'static {
     /// Returns the time until the next regular heartbeat.
     fn rest(&self, last_began: Instant) -> Duration;
 
+    /// Ends when the node has a change to report that cannot wait for the next regular heartbeat.
+    fn urgent_change(&self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
+    }
+
     /// Executes and confirms a task. Returns true if that succeeded.
     fn execute(&self, task: &Task, received: Instant) -> impl Future<Output = bool> + Send;
 
@@ -143,6 +148,7 @@ impl<N: Node> Agent<N> {
                 biased;
                 () = sleep(node.rest(began)) => {}
                 Some(()) = early => {}
+                () = node.urgent_change() => {}
             }
         }
     }

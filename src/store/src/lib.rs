@@ -27,6 +27,7 @@ mod tests;
 mod traffic;
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +38,7 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use zephyrfs_agent::{Links, SharedLinks};
 use zephyrfs_api_client::Transport;
+use zephyrfs_proto::coordinator::connectivity::Check;
 use zephyrfs_runtime::Random;
 
 use api::Gate;
@@ -82,18 +84,20 @@ pub struct Embedded {
     pub routes: Router,
     /// Its background work, which ends only if the node cannot continue.
     pub work: BoxFuture<'static, Error>,
-    /// Its capabilities.
-    pub capabilities: Capabilities,
+    /// Sets the results of the checks of its addresses.
+    pub checks: AddressChecks,
 }
 
-/// The capabilities of a running node.
-pub struct Capabilities(watch::Sender<Profile>);
+/// The checks of a running node's addresses, which need real TLS otherwise.
+pub struct AddressChecks(watch::Sender<Profile>);
 
-impl Capabilities {
-    /// Sets one of them. The node registers a change.
-    pub fn set(&self, key: &str, value: String) {
-        self.0
-            .send_modify(|profile| drop(profile.capabilities.insert(key.to_owned(), value)));
+impl AddressChecks {
+    /// Sets the check of each address, and the address that the coordinator sees. The node reports a change.
+    pub fn set(&self, checks: Vec<Check>, public_ip: IpAddr) {
+        self.0.send_modify(|profile| {
+            profile.checks = checks;
+            profile.public_ip = Some(public_ip);
+        });
     }
 }
 
@@ -120,7 +124,7 @@ pub fn embed(
     Ok(Embedded {
         routes: app,
         work: Box::pin(beside(async { working.await.into() }, confirming)),
-        capabilities: Capabilities(profile),
+        checks: AddressChecks(profile),
     })
 }
 
@@ -169,6 +173,7 @@ fn assemble(
     let (changes, profile) = watch::channel(Profile {
         addresses: settings.addresses,
         capabilities,
+        ..Profile::default()
     });
     let registration = Registration {
         profile,

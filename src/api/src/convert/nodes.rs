@@ -14,13 +14,14 @@ use zephyrfs_service::{
 use crate::convert::Convert;
 use crate::response_message::RejectionMessage;
 
-impl Convert<(Vec<String>, u32)> for wire::NodeHeartbeatResponse {
-    fn convert((tasks, heartbeat_interval_ms): (Vec<String>, u32)) -> Self {
+impl Convert<(Vec<String>, u32, bool)> for wire::NodeHeartbeatResponse {
+    fn convert((tasks, heartbeat_interval_ms, records_connectivity): (Vec<String>, u32, bool)) -> Self {
         Self {
             success: true,
             message: "heartbeat received".to_owned(),
             tasks,
             heartbeat_interval_ms,
+            records_connectivity,
         }
     }
 }

@@ -111,11 +111,13 @@ impl CoordinatorService for Handlers {
         } else {
             None
         };
+        let records_connectivity =
+            message.connectivity.is_some() && self.service.nodes.records_connectivity();
         let tasks = self.service.nodes.heartbeat(message, context).await;
         let interval = self.service.nodes.heartbeat_interval_ms();
         respond_or_reject(tasks.map(|At { index, value }| At {
             index,
-            value: (value, interval),
+            value: (value, interval, records_connectivity),
         }))
         .map(|response| with_news(response, news, seen_ip))
         .map(|response| with_state_time(response, remembers.then(|| self.service.nodes.state_time())))

@@ -73,6 +73,7 @@ fn beat(id: &str, uptime_seconds: i64) -> wire::NodeHeartbeatRequest {
     wire::NodeHeartbeatRequest {
         node_id: id.to_owned(),
         stats: Some(stats),
+        connectivity: None,
     }
 }
 
@@ -132,6 +133,7 @@ async fn rejected_heartbeats_are_named_and_others_count() {
     let malformed = wire::NodeHeartbeatRequest {
         node_id: "b".to_owned(),
         stats: Some(not_a_number),
+        connectivity: None,
     };
     let beats = vec![
         beat("gone", 5),
@@ -400,6 +402,7 @@ async fn heartbeats_of_active_nodes_count_while_others_wait_for_leader() {
             uptime_seconds: 77,
             ..wire::NodeStats::default()
         }),
+        connectivity: None,
     };
     let window = vec![report("unknown"), report("n")];
     // The client resets the stream while the unknown node still waits for a leader.

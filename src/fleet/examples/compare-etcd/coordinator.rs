@@ -67,6 +67,7 @@ impl Coordinator {
         let request = NodeHeartbeatRequest {
             node_id: node_id(number),
             stats: Some(stats),
+            connectivity: None,
         };
         let reply = self.client.clone().node_heartbeat(request).await?.into_inner();
         accepted(reply.success, reply.message)

@@ -32,6 +32,7 @@ impl LoadClient for Client {
         let request = NodeHeartbeatRequest {
             node_id: self.fleet.profile(node).id.clone(),
             stats: Some(stats),
+            connectivity: None,
         };
         self.coordinator
             .call(request, self.coordinator.first_attempt(), None)

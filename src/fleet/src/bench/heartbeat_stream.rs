@@ -37,6 +37,7 @@ impl Client {
                 NodeHeartbeatRequest {
                     node_id: self.fleet.profile(node).id.clone(),
                     stats: Some(self.fleet.with(node, |node| node.stats(now))),
+                    connectivity: None,
                 }
             })
             .collect()

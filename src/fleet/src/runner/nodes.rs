@@ -302,6 +302,7 @@ impl Node for Member {
         let request = || NodeHeartbeatRequest {
             node_id: nodes.fleet.profile(self.index).id.clone(),
             stats: self.with(|node| node.stats(Instant::now())),
+            connectivity: None,
         };
         let send = |attempt| async move {
             match &nodes.streams {

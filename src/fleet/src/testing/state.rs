@@ -164,6 +164,7 @@ impl State {
                 success: false,
                 message,
                 tasks: Vec::new(),
+                records_connectivity: false,
             };
         };
         node.stats = request.stats;
@@ -173,6 +174,7 @@ impl State {
             success: true,
             message: String::new(),
             tasks,
+            records_connectivity: false,
         }
     }
 
@@ -200,6 +202,7 @@ impl State {
             })?;
             let NodeHeartbeatResponse {
                 heartbeat_interval_ms: _,
+                records_connectivity: _,
                 success,
                 message,
                 tasks,

@@ -2,17 +2,20 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 use zephyrfs_agent::{self as agent, Agent, Heartbeat, Storage as _, send_inventories, until_accepted};
 use zephyrfs_proto::capability::{self, DiskFault};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::coordinator::connectivity::Check;
 use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA, SEEN_IP_METADATA};
 use zephyrfs_proto::task::Task;
 use zephyrfs_runtime::Throttle;
@@ -53,16 +56,51 @@ pub(crate) struct Registration {
     pub(crate) reports_load: bool,
 }
 
-/// The address and the capabilities. A change is registered.
+/// The addresses and the capabilities.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Profile {
     /// URLs for clients and other nodes, the most widely reachable one first.
     pub(crate) addresses: Vec<String>,
     /// Capabilities, with the failure domains.
     pub(crate) capabilities: HashMap<String, String>,
+    /// The check of each address; empty if the node has none made.
+    pub(crate) checks: Vec<Check>,
+    /// The address that a replica outside the node's network sees.
+    pub(crate) public_ip: Option<IpAddr>,
 }
 
 impl Profile {
+    /// Returns true if the change from `registered` is more than a heartbeat can report.
+    fn needs_registration(&self, registered: &Self) -> bool {
+        self.addresses != registered.addresses
+            || self.capabilities != registered.capabilities
+            || self.checks.len() != registered.checks.len()
+    }
+
+    fn connectivity(&self, allowance: Allowance) -> wire::Connectivity {
+        wire::Connectivity {
+            allowance: wire::connectivity::Allowance::from(allowance).into(),
+            checks: self.checks.iter().map(|check| i32::from(*check)).collect(),
+            public_ip: self.public_ip.map(|ip| ip.to_string()).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the same state as [`Self::connectivity`], in the form of a registration.
+    fn connectivity_capabilities(&self, allowance: Allowance) -> impl Iterator<Item = (String, String)> {
+        let checks: Vec<_> = self.checks.iter().map(Check::as_str_name).collect();
+        let texts = [
+            (capability::TRAFFIC, allowance.capability().map(str::to_owned)),
+            (
+                capability::ADDRESS_CHECKS,
+                (!checks.is_empty()).then(|| checks.join(" ").to_ascii_lowercase()),
+            ),
+            (capability::PUBLIC_IP, self.public_ip.map(|ip| ip.to_string())),
+        ];
+        texts
+            .into_iter()
+            .filter_map(|(key, text)| Some((key.to_owned(), text?)))
+    }
+
     pub(crate) fn first_address(&self) -> &str {
         self.addresses.first().map_or("", String::as_str)
     }
@@ -108,6 +146,8 @@ struct Member {
     registration: Registration,
     tasks: Tasks,
     started: Instant,
+    /// The allowance in the last heartbeat.
+    reported: Mutex<Allowance>,
 }
 
 /// Takes part in the storage network until the future is dropped. Fails if the data directories turn out to be unusable.
@@ -117,6 +157,7 @@ pub(crate) async fn take_part(node: Arc<Node>, registration: Registration) -> Re
         registration,
         tasks: Tasks::new(Arc::clone(&node)),
         started: Instant::now(),
+        reported: Mutex::default(),
     };
     let Offer { capacity, mounts, .. } = until_accepted(|| async {
         match member.former_offer().await {
@@ -240,9 +281,7 @@ impl Member {
         if let Some(key) = &node.voucher_key {
             capabilities.insert(VOUCHER_KEY_CAPABILITY.to_owned(), Voucher::capability_of(key));
         }
-        if let Some(value) = offer.allowance.capability() {
-            capabilities.insert(capability::TRAFFIC.to_owned(), value.to_owned());
-        }
+        capabilities.extend(registration.connectivity_capabilities(offer.allowance));
         if !cluster_id.is_empty() {
             capabilities.insert(capability::CLUSTER_ID.to_owned(), cluster_id.to_owned());
         }
@@ -330,17 +369,16 @@ impl agent::Node for Member {
             () = supervise("inventories", send) => {}
             // Clients cannot wait for the next heartbeat.
             Ok(()) = profile.wait_for(|profile| profile.addresses != registered).map_ok(drop) => {}
-            () = node.traffic.allowance_changed(node.traffic.allowance()) => {}
         }
     }
 
     async fn heartbeat(&self, session: &Session) -> Heartbeat {
         let (node, offer, usage) = (&self.node, &session.offer, self.usage().await);
         let is_settled = session.registered.elapsed() / CAPACITY_INTERVALS >= *node.heartbeat.borrow();
+        let profile = self.registration.profile.borrow().clone();
         if node.disks.mounts() != offer.mounts
-            || *self.registration.profile.borrow() != offer.profile
+            || profile.needs_registration(&offer.profile)
             || node.disks.fault() != offer.disk_fault
-            || node.traffic.allowance() != offer.allowance
             || (is_settled && usage.is_some_and(|usage| differs(usage.capacity, offer.capacity)))
         {
             return Heartbeat::MustRegister;
@@ -366,7 +404,19 @@ impl agent::Node for Member {
             },
             uptime_seconds: signed(self.started.elapsed().as_secs()),
         });
-        match send_heartbeat(node, stats, offer.number).await {
+        let allowance = node.traffic.allowance();
+        *self.reported.lock() = allowance;
+        let has_changed = allowance != offer.allowance || profile != offer.profile;
+        let beat = wire::NodeHeartbeatRequest {
+            node_id: node.id(),
+            stats,
+            connectivity: Some(profile.connectivity(allowance)),
+        };
+        match send_heartbeat(node, beat, offer.number).await {
+            // The cluster still has the data version of 0.19.
+            Ok(response) if response.success && has_changed && !response.records_connectivity => {
+                return Heartbeat::MustRegister;
+            }
             Ok(response) if response.success => {
                 node.metrics.heartbeats.inc();
                 self.set_interval(response.heartbeat_interval_ms);
@@ -394,6 +444,11 @@ impl agent::Node for Member {
         self.node.heartbeat.borrow().saturating_sub(last_began.elapsed())
     }
 
+    async fn urgent_change(&self) {
+        let reported = *self.reported.lock();
+        self.node.traffic.allowance_changed(reported).await;
+    }
+
     async fn execute(&self, task: &Task, received: Instant) -> bool {
         self.tasks.execute(task, received).await
     }
@@ -408,13 +463,9 @@ fn differs(capacity: u64, registered: u64) -> bool {
 
 async fn send_heartbeat(
     node: &Node,
-    stats: Option<wire::NodeStats>,
+    beat: wire::NodeHeartbeatRequest,
     registration: u64,
 ) -> Result<wire::NodeHeartbeatResponse, Status> {
-    let beat = wire::NodeHeartbeatRequest {
-        node_id: node.id(),
-        stats,
-    };
     let links = node.links();
     let sent = links.coordinators.call(beat, |mut client, request| async move {
         let response = client.node_heartbeat(node.process.sign(request)).await?;
@@ -447,6 +498,7 @@ pub(crate) async fn announce_stop(node: &Node) {
         wire::NodeHeartbeatRequest {
             node_id: node.id(),
             stats: None,
+            connectivity: None,
         },
         node.links(),
     );

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use zephyrfs_proto::capability::{ADDRESS_CHECKS, PUBLIC_IP, RELAY_PREFIX};
+use zephyrfs_proto::capability::RELAY_PREFIX;
+use zephyrfs_proto::coordinator::connectivity;
 use zephyrfs_runtime::interfaces::Interfaces;
 
 use crate::node::Profile;
@@ -62,13 +63,15 @@ impl Check {
     pub(super) const fn works(self) -> bool {
         matches!(self, Self::Public | Self::Reached)
     }
+}
 
-    const fn as_str(self) -> &'static str {
-        match self {
-            Self::Public => "public",
-            Self::Reached => "reached",
-            Self::Failed => "failed",
-            Self::Untested => "untested",
+impl From<Check> for connectivity::Check {
+    fn from(check: Check) -> Self {
+        match check {
+            Check::Public => Self::Public,
+            Check::Reached => Self::Reached,
+            Check::Failed => Self::Failed,
+            Check::Untested => Self::Untested,
         }
     }
 }
@@ -191,17 +194,16 @@ pub(super) fn rank(candidates: Vec<Candidate>, checks: &BTreeMap<String, Check>)
     ranked
 }
 
-/// Replaces the addresses of a profile, and the capabilities that describe them.
+/// Replaces the addresses of a profile, and all that describes them.
 pub(super) fn describe(profile: &mut Profile, ranked: &[(Candidate, Check)], public_ip: Option<IpAddr>) {
     profile.addresses = ranked
         .iter()
         .map(|(candidate, _)| candidate.url.clone())
         .collect();
+    profile.checks = ranked.iter().map(|(_, check)| (*check).into()).collect();
+    profile.public_ip = public_ip;
     let capabilities = &mut profile.capabilities;
-    capabilities.retain(|key, _| key != PUBLIC_IP && !key.starts_with(RELAY_PREFIX));
-    let checks: Vec<_> = ranked.iter().map(|(_, check)| check.as_str()).collect();
-    capabilities.insert(ADDRESS_CHECKS.to_owned(), checks.join(" "));
-    capabilities.extend(public_ip.map(|ip| (PUBLIC_IP.to_owned(), ip.to_string())));
+    capabilities.retain(|key, _| !key.starts_with(RELAY_PREFIX));
     for (position, (candidate, _)) in ranked.iter().enumerate() {
         if let Origin::Relay(relay) = &candidate.origin {
             capabilities.insert(format!("{RELAY_PREFIX}{position}"), relay.clone());

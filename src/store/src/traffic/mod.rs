@@ -26,6 +26,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use zephyrfs_api_client::{Download, NodeError};
 use zephyrfs_proto::capability::{TRAFFIC_EXHAUSTED, TRAFFIC_RESERVE};
+use zephyrfs_proto::coordinator::connectivity;
 
 use crate::Limits;
 pub(crate) use lan::Lan;
@@ -68,6 +69,16 @@ impl Allowance {
             Self::Available => None,
             Self::Reserve => Some(TRAFFIC_RESERVE),
             Self::Exhausted => Some(TRAFFIC_EXHAUSTED),
+        }
+    }
+}
+
+impl From<Allowance> for connectivity::Allowance {
+    fn from(allowance: Allowance) -> Self {
+        match allowance {
+            Allowance::Available => Self::Available,
+            Allowance::Reserve => Self::Reserve,
+            Allowance::Exhausted => Self::Exhausted,
         }
     }
 }

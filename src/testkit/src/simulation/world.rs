@@ -14,7 +14,7 @@ use tracing::Instrument as _;
 use zephyrfs_api::auth::AuthMode;
 use zephyrfs_client::{Client, Files, NodeClient, PutOptions, StoreOptions};
 use zephyrfs_core::Envelope;
-use zephyrfs_core::row::capability::{ADDRESS_CHECKS, PUBLIC_IP};
+use zephyrfs_proto::coordinator::connectivity::Check;
 use zephyrfs_runtime::Random;
 use zephyrfs_service::Settings;
 use zephyrfs_store::{Embedded, Limits, Settings as StoreSettings};
@@ -251,9 +251,8 @@ impl Simulation {
             limits: limits_during(node.fault, beat),
         };
         let is_at_home = self.plan.has_homes;
+        let public_ip = format!("203.0.113.{}", number % self.plan.zones).parse().unwrap();
         if is_at_home {
-            let public_ip = format!("203.0.113.{}", number % self.plan.zones);
-            settings.capabilities.insert(PUBLIC_IP.to_owned(), public_ip);
             settings.addresses.push(format!("http://{}", private_host(&host)));
             self.network.homes.lock().insert(host.clone(), zone);
         }
@@ -263,11 +262,7 @@ impl Simulation {
             &self.cluster
         };
         let urls: Vec<_> = cluster.urls().iter().map(|url| url.parse().unwrap()).collect();
-        let Embedded {
-            routes,
-            work,
-            capabilities,
-        } = zephyrfs_store::embed(
+        let Embedded { routes, work, checks } = zephyrfs_store::embed(
             settings,
             &urls,
             Arc::new(node.machine.clone()),
@@ -281,11 +276,11 @@ impl Simulation {
         let checking = async move {
             loop {
                 let check = if network.is_behind_closed_router(&checked) {
-                    "failed"
+                    Check::Failed
                 } else {
-                    "public"
+                    Check::Public
                 };
-                capabilities.set(ADDRESS_CHECKS, format!("{check} untested"));
+                checks.set(vec![check, Check::Untested], public_ip);
                 sleep(beat * ADDRESS_CHECK_BEATS).await;
             }
         };

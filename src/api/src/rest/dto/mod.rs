@@ -97,6 +97,7 @@ pub(super) fn heartbeat_report(
     wire::NodeHeartbeatRequest {
         node_id,
         stats: stats.map(|Object(stats)| stats.converted()),
+        connectivity: None,
     }
 }
 

@@ -115,6 +115,7 @@ async fn client_that_reads_no_acknowledgements_is_disconnected() {
         let unregistered = (0..999).map(|number| wire::NodeHeartbeatRequest {
             node_id: format!("{number:0>200}"),
             stats: None,
+            connectivity: None,
         });
         let beats: Vec<_> = unregistered.collect();
         for sequence in 0.. {

@@ -146,6 +146,7 @@ impl Call<'_> {
                 let request = wire::NodeHeartbeatRequest {
                     node_id: id.into(),
                     stats: None,
+                    connectivity: None,
                 };
                 rpc!(node_heartbeat(request), |it| fields!(it, success, message, tasks))
             }

@@ -29,6 +29,7 @@ pub(crate) fn beat(id: &str, uptime_seconds: i64) -> wire::NodeHeartbeatRequest 
             uptime_seconds,
             ..wire::NodeStats::default()
         }),
+        connectivity: None,
     }
 }
 

@@ -343,6 +343,7 @@ async fn malformed_grpc_requests_name_the_field_and_change_nothing() {
     let beat = wire::NodeHeartbeatRequest {
         node_id: "n".to_owned(),
         stats: Some(nan),
+        connectivity: None,
     };
     assert_invalid(client.node_heartbeat(beat).await, "stats.cpu_usage");
     let nodes = client.list_nodes(wire::ListNodesRequest::default()).await;

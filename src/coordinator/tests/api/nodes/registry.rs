@@ -341,6 +341,7 @@ async fn heartbeat_without_statistics_keeps_previous_ones() {
     let bare = wire::NodeHeartbeatRequest {
         node_id: "n".to_owned(),
         stats: None,
+        connectivity: None,
     };
     replica.service.nodes.heartbeat(bare, plain()).await.unwrap();
     let seen = replica

@@ -75,6 +75,7 @@ impl Leader {
         let report = wire::NodeHeartbeatRequest {
             node_id: node.to_owned(),
             stats: None,
+            connectivity: None,
         };
         let tasks = self
             .replica

@@ -39,21 +39,13 @@ const MAX_SOURCES: usize = 5;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Copies {
-    /// Returns the current tasks of a node. Called if this replica's state contains tasks for it.
+    /// Returns the current tasks of nodes with one read. Called for those that have tasks in this replica's state.
     ///
     /// The tasks are read linearizably: a stale replica must not tell a node to delete a copy that is needed again.
+    ///
+    /// `nodes` contains the number of tasks of each node. Tasks that exceed the size limit are left out and delivered with a
+    /// later heartbeat.
     pub(crate) async fn tasks_for(
-        &self,
-        node: &NodeId,
-        deadline: Option<Instant>,
-    ) -> Result<Vec<String>, ServiceError> {
-        let delivery = self.load_delivery(std::slice::from_ref(node), deadline).await?;
-        delivery.messages_for(node)
-    }
-
-    /// Does the same as [`Self::tasks_for`] for many nodes with one read. `nodes` contains the number of tasks of each
-    /// node. Tasks that exceed the size limit are left out and delivered with a later heartbeat.
-    pub(crate) async fn tasks_for_many(
         &self,
         nodes: &[(NodeId, usize)],
         deadline: Option<Instant>,

@@ -6,11 +6,11 @@
 
 mod flusher;
 mod pending;
-mod single;
+mod requests;
 mod urgent;
-mod windows;
+mod window;
 
 pub(crate) use pending::PendingBeats;
 
 pub(crate) use urgent::UrgentBeats;
-pub use windows::HeartbeatOutcome;
+pub use window::HeartbeatOutcome;

@@ -59,12 +59,7 @@ impl PendingBeat {
 }
 
 impl PendingBeats {
-    /// Replaces the pending heartbeat of a node, unless that one was received later.
-    pub(crate) fn keep(&self, node: NodeId, beat: ReceivedBeat) {
-        self.keep_all([(node, beat)]);
-    }
-
-    /// Does the same as [`Self::keep`] for many heartbeats. Among those received at the same time the last one counts.
+    /// Replaces the pending heartbeats of nodes, unless those were received later. Among equal times, the last one counts.
     pub(crate) fn keep_all(&self, new: impl IntoIterator<Item = (NodeId, ReceivedBeat)>) {
         let mut beats = self.beats();
         for (node, beat) in new {
@@ -229,14 +224,14 @@ mod tests {
         let pending = PendingBeats::default();
         let start = Instant::now();
         let (a, b) = (NodeId::from("a"), NodeId::from("b"));
-        pending.keep(a.clone(), beat(start, 1));
-        pending.keep(b.clone(), beat(start, 2));
+        pending.keep_all([(a.clone(), beat(start, 1))]);
+        pending.keep_all([(b.clone(), beat(start, 2))]);
         let taken = pending.all();
         assert_eq!(taken.len(), 2);
         assert_eq!(pending.all().len(), 2, "still visible while the command runs");
 
         let newer = beat(start + Duration::from_millis(1), 3);
-        pending.keep(a.clone(), newer);
+        pending.keep_all([(a.clone(), newer)]);
         assert!(pending.recorded(&taken).is_empty());
         assert_eq!(pending.of(&a), Some(newer));
         assert_eq!(pending.of(&b), None);
@@ -248,8 +243,8 @@ mod tests {
         let start = Instant::now();
         let (a, b) = (NodeId::from("a"), NodeId::from("b"));
         let later = beat(start + Duration::from_millis(1), 2);
-        pending.keep(a.clone(), later);
-        pending.keep(a.clone(), beat(start, 1));
+        pending.keep_all([(a.clone(), later)]);
+        pending.keep_all([(a.clone(), beat(start, 1))]);
         pending.keep_all([
             (a.clone(), beat(start, 1)),
             (b.clone(), beat(start, 3)),
@@ -270,7 +265,7 @@ mod tests {
         for (uptime_seconds, millis) in [(86_400, 0), (30, 1), (86_401, 2), (31, 3)] {
             let mut beat = beat(start + Duration::from_millis(millis), 1);
             beat.stats.uptime_seconds = uptime_seconds;
-            pending.keep(node.clone(), beat);
+            pending.keep_all([(node.clone(), beat)]);
         }
         let uptime = |taken: &[(NodeId, ReceivedBeat)]| taken[0].1.stats.uptime_seconds;
         let first = pending.all();
@@ -286,7 +281,7 @@ mod tests {
         let pending = PendingBeats::default();
         let start = Instant::now();
         for n in 0..1_000 {
-            pending.keep(NodeId::from("a"), beat(start + Duration::from_millis(n), n));
+            pending.keep_all([(NodeId::from("a"), beat(start + Duration::from_millis(n), n))]);
         }
         assert_eq!(pending.all().len(), 1);
         pending.forget(&NodeId::from("a"));
@@ -311,7 +306,7 @@ mod tests {
         assert_eq!(newest(None), None);
         assert_eq!(newest(beat_row(5, 1)), beat_row(5, 1));
 
-        pending.keep(node.clone(), beat(start, 2));
+        pending.keep_all([(node.clone(), beat(start, 2))]);
         assert_eq!(newest(None), beat_row(97_000, 2));
         assert_eq!(newest(beat_row(5, 1)), beat_row(97_000, 2));
         assert_eq!(
@@ -330,7 +325,7 @@ mod tests {
         let pending = PendingBeats::default();
         let now = Instant::now();
         let node = NodeId::from("a");
-        pending.keep(node.clone(), beat(now, 2));
+        pending.keep_all([(node.clone(), beat(now, 2))]);
         let tombstone = row(DesiredState::Removed {
             at: Timestamp::EPOCH,
             reason: String::new(),

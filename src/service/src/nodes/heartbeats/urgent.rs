@@ -46,13 +46,6 @@ impl UrgentBeats {
         }
     }
 
-    /// Queues a heartbeat and waits until it is recorded or rejected.
-    pub(crate) async fn record(&self, node: NodeId, beat: ReceivedBeat) -> Answer {
-        let answered = self.enqueue(node, beat);
-        self.arrived.notify_one();
-        answered.await
-    }
-
     /// Queues several heartbeats together and waits for all results, which are in the same order.
     pub(crate) async fn record_all(&self, beats: Vec<(NodeId, ReceivedBeat)>) -> Vec<Answer> {
         let answered: Vec<_> = beats
@@ -124,6 +117,13 @@ mod tests {
     use super::{ReceivedBeat, UrgentBeats};
     use crate::base::ServiceError;
 
+    async fn record(urgent: &UrgentBeats) -> super::Answer {
+        urgent
+            .record_all(vec![(NodeId::from("a"), beat())])
+            .await
+            .remove(0)
+    }
+
     fn beat() -> ReceivedBeat {
         ReceivedBeat {
             received: Instant::now(),
@@ -141,7 +141,7 @@ mod tests {
                 waiting.answer.send(Ok(AppliedIndex::new(5))).unwrap();
             }
         };
-        let (answer, ()) = tokio::join!(urgent.record(NodeId::from("a"), beat()), recorded);
+        let (answer, ()) = tokio::join!(record(&urgent), recorded);
         assert_eq!(answer, Ok(AppliedIndex::new(5)));
     }
 
@@ -168,7 +168,7 @@ mod tests {
     #[tokio::test]
     async fn full_or_closed_queue_rejects_immediately() {
         let full = UrgentBeats::new(0);
-        let answer = full.record(NodeId::from("a"), beat()).await;
+        let answer = record(&full).await;
         assert!(
             matches!(answer, Err(ServiceError::Overloaded { .. })),
             "{answer:?}"
@@ -176,7 +176,7 @@ mod tests {
 
         let closed = UrgentBeats::new(1);
         closed.close();
-        let answer = closed.record(NodeId::from("a"), beat()).await;
+        let answer = record(&closed).await;
         assert!(
             matches!(answer, Err(ServiceError::Unavailable { .. })),
             "{answer:?}"

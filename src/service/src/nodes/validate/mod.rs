@@ -1,5 +1,6 @@
 //! Validation of node registrations, lists of node ids, and changes of node states.
 
+mod heartbeat;
 mod stats;
 
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use crate::base::validate::{at_most, byte_size, invalid, optional_id, plain_text
 use crate::base::{Limits, ServiceError};
 
 pub(super) use crate::base::validate::{count_or_all, free_text, id, node_ids, page_size};
-pub(super) use stats::stats;
+pub(super) use heartbeat::{BeatContent, heartbeat};
 
 /// A validated registration.
 #[derive(Debug, Clone, PartialEq, Eq)]
