@@ -93,7 +93,18 @@ impl TestNode {
 
     /// Starts a coordinator with the ports and the other settings of the `config.yaml` in a folder.
     pub async fn start_in(folder: &Path, environment: &[(&str, &str)], arguments: &[&str]) -> Self {
+        Self::start_program_in(None, folder, environment, arguments).await
+    }
+
+    /// Like [`Self::start_in`], with another coordinator program if there is one.
+    pub async fn start_program_in(
+        program: Option<&Path>,
+        folder: &Path,
+        environment: &[(&str, &str)],
+        arguments: &[&str],
+    ) -> Self {
         let launch = LaunchOptions {
+            program: program.map(Path::to_owned),
             wrapper: "env -u DATA_PATH -u GRPC_PORT -u HTTP_PORT -u METRICS_PORT"
                 .split(' ')
                 .map(str::to_owned)

@@ -14,7 +14,7 @@ use zephyrfs_core::engine::{
     EventsError, Freshness, KnownNode, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
 };
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, NamedRow, TaskRow};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_core::{EncodedRows, Proposal, ReadSet, Response, Totals, View};
@@ -319,11 +319,11 @@ impl<R: AsyncRuntime> Engine for RaftEngine<R> {
         Ok(page.value)
     }
 
-    async fn tokens(
+    async fn named_rows(
         &self,
         after: Option<String>,
         limit: usize,
-    ) -> Result<Page<String, TokenRow>, EngineError> {
+    ) -> Result<Page<String, NamedRow>, EngineError> {
         let page = self.read(|state| {
             state
                 .pages()

@@ -150,7 +150,7 @@ impl Importer {
                 | Row::Release(..)
                 | Row::Request(..)
                 | Row::Task(..)
-                | Row::Token(..)
+                | Row::Named(..)
                 | Row::Policy(..)
         );
         if is_late {
@@ -165,7 +165,7 @@ impl Importer {
             Row::Release(id, row) => Mutation::PutRelease(id, row),
             Row::Request(key, row) => Mutation::PutRequest(key, row),
             Row::Task(node, chunk, row) => Mutation::PutTask(node, chunk, row),
-            Row::Token(id, row) => Mutation::PutToken(id, row),
+            Row::Named(id, row) => Mutation::PutNamed(id, row),
             Row::Policy(prefix, row) => Mutation::PutPolicy(prefix, row),
         };
         self.pending.push(mutation);

@@ -35,7 +35,7 @@ pub(crate) enum Table {
     Tasks,
     /// Storage usage of nodes, by handle.
     Usage,
-    /// Tokens of clients, by their public part.
+    /// Tokens and the other named rows, by their ids.
     Tokens,
     /// Segments by the nodes of their replicas.
     NodeIndex,

@@ -104,7 +104,7 @@ fn parts<'a>(
         .map(|task| task.map(|(node, chunk, task)| Row::Task(node, chunk, task)));
     let tokens = tables.range(Table::Tokens, ALL_KEYS)?.map(|pair| {
         let (id, value) = pair?;
-        Ok(Row::Token(
+        Ok(Row::Named(
             text_key(Table::Tokens, &id)?.to_owned(),
             decode(Table::Tokens, &value)?,
         ))

@@ -43,7 +43,7 @@ impl Loader<'_> {
             usage,
             requests,
             request_expiries,
-            tokens,
+            named,
             // The state has them in memory.
             cluster: _,
             policies: _,
@@ -123,9 +123,9 @@ impl Loader<'_> {
                 view.request_expiries.insert(key.clone(), decode_expiry(&bytes)?);
             }
         }
-        for id in tokens {
+        for id in named {
             if let Some(bytes) = self.tables.get(Table::Tokens, id.as_bytes())? {
-                view.tokens.insert(id.clone(), decode(Table::Tokens, &bytes)?);
+                view.named.insert(id.clone(), decode(Table::Tokens, &bytes)?);
             }
         }
         Ok(view)

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use zephyrfs_core::copies::Sieve;
 use zephyrfs_core::engine::{ChunkScan, Page, ScanCursor, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, NamedRow, TaskRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::chunks::ChunkReader;
@@ -124,7 +124,7 @@ impl Pages<'_> {
         &self,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<Vec<(String, TokenRow)>, StoreError> {
+    ) -> Result<Vec<(String, NamedRow)>, StoreError> {
         let page = self.tables.range(Table::Tokens, after_text(after))?.take(limit);
         page.map(|pair| {
             let (id, value) = pair?;

@@ -291,10 +291,10 @@ impl State {
                 Mutation::DeleteTask(node, chunk) => {
                     tasks::delete(tables, registry, &mut counts.recorder, (node, chunk))?;
                 }
-                Mutation::PutToken(id, row) => {
+                Mutation::PutNamed(id, row) => {
                     tables.put(Table::Tokens, id.as_bytes(), encode(Table::Tokens, row)?);
                 }
-                Mutation::DeleteToken(id) => tables.delete(Table::Tokens, id.as_bytes()),
+                Mutation::DeleteNamed(id) => tables.delete(Table::Tokens, id.as_bytes()),
                 Mutation::PutPolicy(prefix, row) => {
                     tables.put(Table::Policies, prefix.as_bytes(), encode(Table::Policies, row)?);
                     policies.0.insert(prefix.clone(), row.clone());

@@ -141,7 +141,7 @@ fn order(row: &Row) -> (u8, String, String) {
         Row::Release(id, _) => key(5, id, &""),
         Row::Request(id, _) => key(6, id, &""),
         Row::Task(node, chunk, _) => key(7, node, chunk),
-        Row::Token(id, _) => key(8, id, &""),
+        Row::Named(id, _) => key(8, id, &""),
         Row::Policy(prefix, _) => key(9, prefix, &""),
     }
 }

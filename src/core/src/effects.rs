@@ -2,8 +2,8 @@
 
 use crate::response::Response;
 use crate::row::{
-    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, PolicyRow, ReleaseRow, RequestRow, TaskRow,
-    TokenRow,
+    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NamedRow, NodeRow, PolicyRow, ReleaseRow, RequestRow,
+    TaskRow,
 };
 use crate::{id::ChunkId, id::FileId, id::NodeId, id::RequestId};
 
@@ -47,10 +47,10 @@ pub enum Mutation {
     PutTask(NodeId, ChunkId, TaskRow),
     /// Deletes the task of a node for a chunk, if there is one.
     DeleteTask(NodeId, ChunkId),
-    /// Writes a token of a client.
-    PutToken(String, TokenRow),
-    /// Deletes a token.
-    DeleteToken(String),
+    /// Writes a named row.
+    PutNamed(String, NamedRow),
+    /// Deletes a named row.
+    DeleteNamed(String),
     /// Writes the state of the whole cluster.
     PutCluster(Box<ClusterRow>),
     /// Writes a policy.

@@ -14,7 +14,7 @@ use crate::event::EventGroup;
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkRow, FileRow, HeartbeatRow, NodeRow, TaskRow, TokenRow};
+use crate::row::{ChunkRow, FileRow, HeartbeatRow, NamedRow, NodeRow, TaskRow};
 use crate::totals::Totals;
 use crate::units::{AppliedIndex, ByteSize, Timestamp};
 use crate::view::{ReadSet, View};
@@ -518,15 +518,15 @@ pub trait Engine: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Page<String, Timestamp>, EngineError>;
 
-    /// Returns a page of tokens by ascending id, from this replica's state.
+    /// Returns a page of named rows by ascending id, from this replica's state.
     ///
     /// # Errors
     /// Same as [`Engine::view`].
-    async fn tokens(
+    async fn named_rows(
         &self,
         after: Option<String>,
         limit: usize,
-    ) -> Result<Page<String, TokenRow>, EngineError>;
+    ) -> Result<Page<String, NamedRow>, EngineError>;
 
     /// Returns at most `limit` unfinished releases of this replica's state, in ascending order after `after`.
     ///

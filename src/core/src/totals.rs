@@ -117,7 +117,7 @@ impl Totals {
             | Row::Sharer(..)
             | Row::Release(..)
             | Row::Request(..)
-            | Row::Token(..)
+            | Row::Named(..)
             | Row::Policy(..) => {}
         }
     }

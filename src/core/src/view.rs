@@ -6,8 +6,8 @@ use std::sync::Arc;
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::row::Usage;
 use crate::row::{
-    ChunkRow, ClusterRow, CopyState, FileRow, HeartbeatRow, NodeRow, Policies, ReleaseRow, RequestRow,
-    TaskRow, TokenRow,
+    ChunkRow, ClusterRow, CopyState, FileRow, HeartbeatRow, NamedRow, NodeRow, Policies, ReleaseRow,
+    RequestRow, TaskRow, TokenRow,
 };
 use crate::units::Timestamp;
 
@@ -45,8 +45,8 @@ pub struct ReadSet {
     pub requests: Vec<String>,
     /// Idempotency keys whose expiry times to load, without the responses, which can have megabytes.
     pub request_expiries: Vec<String>,
-    /// Tokens of clients. Expired ones are loaded too.
-    pub tokens: Vec<String>,
+    /// Tokens, links and other named rows. Expired ones are loaded too.
+    pub named: Vec<String>,
     /// Load the state of the whole cluster.
     pub cluster: bool,
     /// Load all policies.
@@ -78,8 +78,8 @@ pub struct View {
     pub requests: BTreeMap<String, RequestRow>,
     /// Expiry times of remembered requests.
     pub request_expiries: BTreeMap<String, Timestamp>,
-    /// Tokens of clients.
-    pub tokens: BTreeMap<String, TokenRow>,
+    /// Tokens, links and other named rows.
+    pub named: BTreeMap<String, NamedRow>,
     /// State of the whole cluster; `None` if no leader has supervised it yet.
     pub cluster: Option<ClusterRow>,
     /// Policies.
@@ -90,6 +90,14 @@ impl View {
     /// Returns a chunk if a file references it. Clients see only such chunks.
     pub fn referenced_chunk(&self, id: &ChunkId) -> Option<&ChunkRow> {
         self.chunks.get(id).filter(|chunk| chunk.is_referenced())
+    }
+
+    /// Returns the named row with this id if it is a token, even an expired one.
+    pub fn token(&self, id: &str) -> Option<&TokenRow> {
+        match self.named.get(id)? {
+            NamedRow::Token(token) => Some(token),
+            _ => None,
+        }
     }
 
     /// Returns the first loaded sharer of a chunk, with the index of the chunk in that file.

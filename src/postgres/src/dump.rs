@@ -139,7 +139,7 @@ fn request(row: &PgRow) -> Result<Row, StoreError> {
 
 fn token(row: &PgRow) -> Result<Row, StoreError> {
     let (id, token) = tokens::read(row)?;
-    Ok(Row::Token(id, token))
+    Ok(Row::Named(id, token))
 }
 
 fn task(row: &PgRow) -> Result<Row, StoreError> {

@@ -19,16 +19,9 @@ use crate::hash_tree;
 
 const PREFIX: &str = "zfc_";
 
-/// Capability of storage nodes that accept these tickets.
-pub const TICKETS_CAPABILITY: &str = "tickets";
-
 /// Refusal for a client that shows a storage node anything but a ticket.
 pub const NEEDS_TICKET: &str =
     "use a ticket from this network's coordinator; if the client is older than 0.19, upgrade it";
-/// Capability of those that also accept a size after the signature, as `.BYTES`.
-pub const TICKET_SIZES_CAPABILITY: &str = "ticket-sizes";
-/// Capability of those that also accept a signature that several tickets share.
-pub const TICKET_TREES_CAPABILITY: &str = "ticket-trees";
 
 /// Number of shared signatures that a node remembers.
 const MAX_REMEMBERED: usize = 4_096;

@@ -15,11 +15,6 @@ use crate::issue::{Authority, new_key};
 use crate::loaded::Validity;
 use crate::succession::key_id;
 
-/// Capability of these nodes.
-pub const JOINED_CAPABILITY: &str = "joined-by-invitation";
-/// Capability of any node that uses a certificate which should have been replaced. Its value says which, and when it expires.
-pub const EXPIRY_CAPABILITY: &str = "certificate-expiry";
-
 /// Returns the only name in the certificate of a node.
 pub fn server_name(node: &str) -> String {
     format!("{}.node.invalid", &blake3::hash(node.as_bytes()).to_hex()[..60])

@@ -38,8 +38,7 @@ mod voucher;
 pub use accept::{Acceptor, ServerStream};
 pub use certificates::{Certificates, Expiry, NewFiles};
 pub use chunk_ticket::{
-    ChunkOperation, ChunkTicket, NEEDS_TICKET, Receipt, TICKET_SIZES_CAPABILITY, TICKET_TREES_CAPABILITY,
-    TICKETS_CAPABILITY, TicketChecker, TicketHead, TicketKey, TicketPlace,
+    ChunkOperation, ChunkTicket, NEEDS_TICKET, Receipt, TicketChecker, TicketHead, TicketKey, TicketPlace,
 };
 pub use client_files::{ClientFiles, TrustedAuthorities, for_joined_node, is_joined_node, unverified};
 pub use client_info::ClientInfo;
@@ -55,4 +54,4 @@ pub use role::{Extent, Grant, Permission, Role};
 pub use rustls::ClientConfig;
 pub use subject::{ORGANIZATION_PREFIX, REPLICA, Subject, serial_number};
 pub use token::{InvalidToken, PREFIX as TOKEN_PREFIX, Token, secret_digest, token_id};
-pub use voucher::{SignedVoucher, VOUCHER_KEY_CAPABILITY, Voucher};
+pub use voucher::{SignedVoucher, Voucher};

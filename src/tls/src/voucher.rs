@@ -9,9 +9,6 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use crate::chunk_ticket::{TicketKey, verify};
 
-/// Capability with the public key of a node's vouchers.
-pub const VOUCHER_KEY_CAPABILITY: &str = "voucher-key";
-
 /// What a voucher says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Voucher {
@@ -46,7 +43,7 @@ impl Voucher {
     /// Longest text of a voucher, in bytes.
     pub const MAX_LENGTH: usize = 700;
 
-    /// Returns the value of [`VOUCHER_KEY_CAPABILITY`] for a key.
+    /// Returns the value of the capability `voucher-key` for a key.
     pub fn capability_of(key: &TicketKey) -> String {
         URL_SAFE_NO_PAD.encode(key.public())
     }
@@ -95,7 +92,7 @@ impl<'t> SignedVoucher<'t> {
         })
     }
 
-    /// Returns true if it was signed with the key that this value of [`VOUCHER_KEY_CAPABILITY`] names.
+    /// Returns true if it was signed with the key that this value of the capability `voucher-key` names.
     pub fn is_signed_by(&self, capability: &str) -> bool {
         let key = URL_SAFE_NO_PAD.decode(capability);
         key.is_ok_and(|key| verify(&key, ["voucher", self.signed, ""], self.signature))

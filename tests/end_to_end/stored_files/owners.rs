@@ -41,6 +41,16 @@ impl StorageNetwork {
         panic!("the node keeps sending");
     }
 
+    /// Returns the number of the node's last registration.
+    async fn registration_of(&self, store: &TestStore) -> String {
+        let node = self
+            .rest()
+            .get(&format!("/api/v1/nodes/{}", store.id()))
+            .await
+            .body;
+        node["capabilities"]["registration"].as_str().unwrap().to_owned()
+    }
+
     async fn until_traffic_is(&self, store: &TestStore, expected: &str) {
         until_ok("the coordinator knows the node's traffic", async || {
             let node = self
@@ -67,8 +77,14 @@ async fn node_keeps_a_reserve_for_last_copies_and_remembers_its_traffic() {
     network.put("unread", &["--durability", "2"]).await;
     let url = |store: &TestStore| format!("{}/chunks/{}", store.address(), blake3::hash(&content));
 
+    let registration = network.registration_of(&limited).await;
     network.use_up(&url(&limited)).await;
     network.until_traffic_is(&limited, "reserve").await;
+    assert_eq!(
+        network.registration_of(&limited).await,
+        registration,
+        "a changed allowance needs no registration"
+    );
     let upload = network
         .http()
         .put(url(&limited))

@@ -6,12 +6,15 @@ use futures::FutureExt as _;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
-use zephyrfs_coordinator::service::Repair;
+use zephyrfs_coordinator::service::{NodeRegistration, Repair};
+use zephyrfs_core::encoding::Version;
+use zephyrfs_proto::capability::{CHUNKS_HTTP, INCARNATION, TRAFFIC};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_proto::coordinator::connectivity::Allowance;
 use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceClient;
 use zephyrfs_proto::coordinator::heartbeat_result::Outcome;
 
-use crate::harness::requests::{file, node_request};
+use crate::harness::requests::{self, file, node_request, plain};
 use crate::harness::scripted_engine::Script;
 use crate::harness::{Replica, TIMEOUT};
 
@@ -416,4 +419,101 @@ async fn heartbeats_of_active_nodes_count_while_others_wait_for_leader() {
     );
     let node = replica.get("/api/v1/nodes/n?consistency=local").await;
     assert_eq!(node.body["stats"]["uptime_seconds"], 77, "{node:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn streamed_node_is_told_to_register_when_it_owes_an_inventory() {
+    let replica = Replica::start().await;
+    let register = async || {
+        let registration = NodeRegistration {
+            capabilities: [CHUNKS_HTTP, INCARNATION]
+                .map(|key| (key.to_owned(), "1".to_owned()))
+                .into(),
+            ..requests::node("a")
+        };
+        let registered = replica.service.nodes.register_node(registration, plain());
+        registered.await.unwrap();
+    };
+    register().await;
+    replica.register_nodes(&["b"]).await;
+    // The last heartbeat of a process puts its copies in doubt.
+    let mut last = Request::new(beat("a", 1));
+    last.metadata_mut().insert("stopping", 1.into());
+    last.metadata_mut().insert("incarnation", 1.into());
+    assert!(
+        replica
+            .grpc()
+            .node_heartbeat(last)
+            .await
+            .unwrap()
+            .into_inner()
+            .success
+    );
+
+    let mut stream = Stream::open(&replica).await;
+    let results = stream.beat(vec![beat("b", 2), beat("a", 2)]).await;
+    let [result] = results.as_slice() else {
+        panic!("{results:?}");
+    };
+    assert_eq!((result.position, result.outcome()), (1, Outcome::Register));
+    assert!(result.message.contains("inventory"), "{result:?}");
+    assert_eq!(uptime(&replica, "b").await, 2);
+
+    register().await;
+    assert_eq!(stream.beat(vec![beat("a", 3)]).await, []);
+}
+
+fn beat_with(id: &str, allowance: Allowance, public_ip: &str) -> wire::NodeHeartbeatRequest {
+    let connectivity = wire::Connectivity {
+        allowance: allowance.into(),
+        checks: Vec::new(),
+        public_ip: public_ip.to_owned(),
+    };
+    wire::NodeHeartbeatRequest {
+        connectivity: Some(connectivity),
+        ..beat(id, 1)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn single_and_streamed_heartbeats_change_the_allowance() {
+    let replica = Replica::start().await;
+    replica.register_nodes(&["a", "b"]).await;
+    let traffic = async |id| node(&replica, id).await.capabilities.remove(TRAFFIC);
+    let mut stream = Stream::open(&replica).await;
+    let results = stream
+        .beat(vec![
+            beat_with("a", Allowance::Reserve, ""),
+            beat_with("b", Allowance::Reserve, "nonsense"),
+        ])
+        .await;
+    let outcomes: Vec<_> = results
+        .iter()
+        .map(|result| (result.position, result.outcome()))
+        .collect();
+    assert_eq!(outcomes, [(1, Outcome::Malformed)]);
+    assert_eq!(traffic("a").await.as_deref(), Some("reserve"));
+    assert_eq!(traffic("b").await, None);
+
+    stream.beat(vec![beat("a", 2)]).await;
+    assert_eq!(
+        traffic("a").await.as_deref(),
+        Some("reserve"),
+        "nothing was reported"
+    );
+
+    let single = beat_with("a", Allowance::Available, "");
+    let response = replica.grpc().node_heartbeat(single).await.unwrap().into_inner();
+    assert!(response.success && response.records_connectivity);
+    assert_eq!(traffic("a").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_allowance_is_left_to_a_registration_at_data_version_16() {
+    let replica = Replica::start_with(|setup| setup.version = Version(16)).await;
+    replica.register_nodes(&["a"]).await;
+    let single = beat_with("a", Allowance::Exhausted, "");
+    let response = replica.grpc().node_heartbeat(single).await.unwrap().into_inner();
+    assert!(response.success && !response.records_connectivity);
+    assert_eq!(node(&replica, "a").await.capabilities.get(TRAFFIC), None);
 }

@@ -7,7 +7,7 @@ mod abandon_tasks;
 mod assign_replicas;
 mod assign_verifications;
 mod author;
-mod change_token;
+mod change_named_row;
 mod compose_file;
 mod copies;
 mod delete_copies;
@@ -48,7 +48,7 @@ pub use abandon_tasks::{AbandonTasks, UNREGISTERED_TASK_LIFETIME};
 pub use assign_replicas::{AssignReplicas, CopyPlan};
 pub use assign_verifications::{AssignVerifications, VerificationPlan};
 pub use author::Author;
-pub use change_token::{ChangeToken, TokenChange};
+pub use change_named_row::{ChangeNamedRow, NamedChange};
 pub use compose_file::{ComposeFile, Source, VouchedCopy, confirmed_copies};
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf};
@@ -140,9 +140,9 @@ pub enum Command {
     /// Starts or cancels planned deletions just before nodes are told.
     #[serde(rename = "StartDeletions@2")]
     StartDeletions(StartDeletions),
-    /// Creates, revokes or assigns a token.
+    /// Changes a token, a link or another [`NamedRow`](crate::row::NamedRow).
     #[serde(rename = "ChangeToken@4")]
-    ChangeToken(ChangeToken),
+    ChangeNamedRow(ChangeNamedRow),
     /// Deletes a file unless it has changed.
     #[serde(rename = "DeleteFileIf@6")]
     DeleteFileIf(DeleteFileIf),
@@ -212,7 +212,7 @@ impl Command {
             Self::ReviewDisks(command) => command.reads(),
             Self::UpdateCluster(_) => UpdateCluster::reads(),
             Self::StartDeletions(command) => command.reads(),
-            Self::ChangeToken(command) => command.reads(),
+            Self::ChangeNamedRow(command) => command.reads(),
             Self::AssignVerifications(command) => command.reads(),
             Self::RecordVerifications(command) => command.reads(),
             Self::RevokeDeletions(command) => command.reads(),
@@ -254,7 +254,7 @@ impl Command {
             Self::ReviewDisks(_) => "review_disks",
             Self::UpdateCluster(_) => "update_cluster",
             Self::StartDeletions(_) => "start_deletions",
-            Self::ChangeToken(_) => "change_token",
+            Self::ChangeNamedRow(_) => "change_token",
             Self::AssignVerifications(_) => "assign_verifications",
             Self::RecordVerifications(_) => "record_verifications",
             Self::RevokeDeletions(_) => "revoke_deletions",
@@ -315,7 +315,7 @@ impl Command {
             Self::ReviewDisks(command) => Ok(command.decide(view, context)),
             Self::UpdateCluster(command) => Ok(command.decide(view, context)),
             Self::StartDeletions(command) => Ok(command.decide(view, context)),
-            Self::ChangeToken(command) => command.decide(view, context),
+            Self::ChangeNamedRow(command) => command.decide(view, context),
             Self::AssignVerifications(command) => Ok(command.decide(id, view, context)),
             Self::RecordVerifications(command) => Ok(command.decide(id, view, context)),
             Self::RevokeDeletions(command) => Ok(command.decide(view)),

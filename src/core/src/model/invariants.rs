@@ -96,7 +96,7 @@ impl<'a> RowLookup<'a> {
                     lookup.tasks.insert((node, chunk), task);
                 }
                 Row::Policy(_, policy) => lookup.policies.push(policy),
-                Row::Request(..) | Row::Token(..) => {}
+                Row::Request(..) | Row::Named(..) => {}
             }
         }
         lookup

@@ -60,9 +60,9 @@ impl Model {
                 view.request_expiries.insert(key.clone(), request.expires_at);
             }
         }
-        for id in &reads.tokens {
-            if let Some(token) = self.tokens.get(id) {
-                view.tokens.insert(id.clone(), token.clone());
+        for id in &reads.named {
+            if let Some(row) = self.named.get(id) {
+                view.named.insert(id.clone(), row.clone());
             }
         }
         view.policies = self.policies.selected_by(reads);

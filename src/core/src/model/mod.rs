@@ -21,8 +21,8 @@ use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::row::{
-    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, Policies, ReleaseRow, RequestRow, Row, TaskRow,
-    TokenRow,
+    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NamedRow, NodeRow, Policies, ReleaseRow, RequestRow, Row,
+    TaskRow,
 };
 use crate::store::RowStore;
 use crate::totals::Totals;
@@ -42,7 +42,7 @@ pub struct Model {
     releases: BTreeMap<RequestId, ReleaseRow>,
     requests: BTreeMap<String, RequestRow>,
     tasks: BTreeMap<(NodeId, ChunkId), TaskRow>,
-    tokens: BTreeMap<String, TokenRow>,
+    named: BTreeMap<String, NamedRow>,
     cluster: Option<ClusterRow>,
     policies: Policies,
     totals: Totals,
@@ -133,9 +133,9 @@ impl Model {
         &self.requests
     }
 
-    /// Returns the tokens.
-    pub const fn tokens(&self) -> &BTreeMap<String, TokenRow> {
-        &self.tokens
+    /// Returns the named rows.
+    pub const fn named_rows(&self) -> &BTreeMap<String, NamedRow> {
+        &self.named
     }
 
     /// Returns all rows in dump order.
@@ -172,10 +172,10 @@ impl Model {
         let tasks = self
             .tasks()
             .map(|(node, chunk, task)| Row::Task(node.clone(), chunk.clone(), task.clone()));
-        let tokens = self
-            .tokens
+        let named = self
+            .named
             .iter()
-            .map(|(id, row)| Row::Token(id.clone(), row.clone()));
+            .map(|(id, row)| Row::Named(id.clone(), row.clone()));
         let policies = self.policies.0.iter();
         let policies = policies.map(|(prefix, row)| Row::Policy(prefix.clone(), row.clone()));
         nodes
@@ -186,7 +186,7 @@ impl Model {
             .chain(releases)
             .chain(requests)
             .chain(tasks)
-            .chain(tokens)
+            .chain(named)
             .chain(policies)
     }
 }

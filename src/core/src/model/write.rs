@@ -77,11 +77,11 @@ impl Model {
                 let old = self.tasks.remove(&(node.clone(), chunk.clone()));
                 recorder.task_changed((node, chunk), old.as_ref(), None);
             }
-            Mutation::PutToken(id, row) => {
-                self.tokens.insert(id.clone(), row.clone());
+            Mutation::PutNamed(id, row) => {
+                self.named.insert(id.clone(), row.clone());
             }
-            Mutation::DeleteToken(id) => {
-                self.tokens.remove(id);
+            Mutation::DeleteNamed(id) => {
+                self.named.remove(id);
             }
             Mutation::PutPolicy(prefix, row) => {
                 self.policies.0.insert(prefix.clone(), row.clone());

@@ -4,6 +4,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::units::Timestamp;
 
+/// The latest announcement of a replica.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AnnouncementRow {
+    /// Name of the replica.
+    pub replica: String,
+    /// What it has announced.
+    pub announcement: Box<Announcement>,
+    /// Time of the announcement.
+    pub created_at: Timestamp,
+}
+
 /// The part of a replica's configuration that nodes, gateways and other replicas must know. It contains no secret.
 ///
 /// The rules compare CAs by the ids of their keys. They only pass on the certificates, which are in DER.

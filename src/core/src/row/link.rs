@@ -6,6 +6,17 @@ use super::FileRow;
 use crate::id::FileId;
 use crate::units::{ByteSize, Timestamp};
 
+/// A link with its lifetime. The id of the row begins with a text for its author.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LinkRow {
+    /// The link.
+    pub link: Link,
+    /// Time of the creation.
+    pub created_at: Timestamp,
+    /// End of its validity.
+    pub expires_at: Timestamp,
+}
+
 /// A link. It gives no rights at the coordinator: a gateway acts with its author's credential, as far as this row permits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {

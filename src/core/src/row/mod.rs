@@ -19,6 +19,7 @@ mod history;
 mod knowledge;
 mod link;
 mod metadata;
+mod named;
 mod node;
 mod packed_chunk;
 mod policy;
@@ -37,7 +38,7 @@ mod usage;
 use serde::{Deserialize, Serialize};
 
 pub use crate::status::{NodeStatus, ParseStatusError};
-pub use announcement::Announcement;
+pub use announcement::{Announcement, AnnouncementRow};
 pub use beat::{HeartbeatRow, NodeStats};
 pub use capability::{DiskFault, NodeKind};
 pub use chunk::{ChunkCopy, ChunkRow, CopyState};
@@ -49,8 +50,9 @@ pub use drain::{AfterDrain, Drain};
 pub use file::{Attributes, Fate, FileChunk, FileKind, FileRow, Provenance, content_size, is_encrypted};
 pub use history::History;
 pub use knowledge::{KeptBackup, Knowledge};
-pub use link::{DropRoom, Link, LinkOperation};
+pub use link::{DropRoom, Link, LinkOperation, LinkRow};
 pub use metadata::Metadata;
+pub use named::{CertificateWarningRow, NamedRow, RecoveryRow};
 pub use node::{DesiredState, NodeRow, ObservedState};
 pub use packed_chunk::{PackedChunk, PackedCopy};
 pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings, Publicity, Reprieve};
@@ -58,10 +60,11 @@ pub use reach::{Cause, Complaint, Reach, Sighting};
 pub use release::ReleaseRow;
 pub use request::{Fingerprint, RequestRow};
 pub use shard::{Form, MAX_CODED_CHUNK, MAX_DATA_SHARDS, PARITY_SHARDS, Shard};
+pub use stored::NewRow;
 pub use strength::strength_of;
 pub use task::{TaskKind, TaskReason, TaskRow};
 pub use terms::{Allowance, Terms, Traffic};
-pub use token::{TokenKind, TokenRow};
+pub use token::{TokenDraft, TokenKind, TokenRow};
 pub use usage::{Usage, users, uses};
 
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
@@ -86,9 +89,9 @@ pub enum Row {
     Request(String, RequestRow),
     /// Task of a node for a chunk.
     Task(NodeId, ChunkId, TaskRow),
-    /// Token that identifies a client, by its public part.
+    /// Token, link or another named row, by its id.
     #[serde(rename = "Token@4")]
-    Token(String, TokenRow),
+    Named(String, NamedRow),
     /// Policy, by its prefix.
     #[serde(rename = "Policy@10")]
     Policy(String, PolicyRow),
@@ -104,7 +107,7 @@ impl Row {
             Self::File(id, file) => id.deleted_at().unwrap_or(file.written_at()),
             Self::Chunk(_, chunk) => chunk.created_at,
             Self::Task(_, _, task) => task.created_at,
-            Self::Token(_, token) => token.created_at,
+            Self::Named(_, row) => row.created_at(),
             Self::Sharer(..) | Self::Release(..) | Self::Request(..) | Self::Policy(..) => Timestamp::EPOCH,
         }
     }

@@ -1,20 +1,23 @@
 //! Encodings of log entries and responses.
 
+// The golden file has the name from the release.
+use zephyrfs_core::Command::ChangeNamedRow as ChangeToken;
 use zephyrfs_core::command::{
-    AbandonTasks, ApplyPolicies, AssignReplicas, AssignVerifications, Author, BeginUpload, ChangePolicy,
-    ChangeToken, ChunkPlan, ComposeFile, ConnectivityReport, CopyPlan, DeleteCopies, DeleteFile,
+    AbandonTasks, ApplyPolicies, AssignReplicas, AssignVerifications, Author, BeginUpload, ChangeNamedRow,
+    ChangePolicy, ChunkPlan, ComposeFile, ConnectivityReport, CopyPlan, DeleteCopies, DeleteFile,
     DeleteFileIf, DiscardFiles, ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat,
-    HeldChunk, Lifetimes, LocationChange, NodeStateChange, PromoteFile, RecordConnectivity, RecordHeartbeats,
-    RecordInventory, RecordKnowledge, RecordVerifications, RegisterFile, RegisterNode, ReleaseChunks,
-    RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions, SetNodeState, Source, StartDeletions, TaskRef,
-    TokenChange, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, UpdateCluster, Verification,
-    VerificationPlan, WriteOffNodes,
+    HeldChunk, Lifetimes, LocationChange, NamedChange, NodeStateChange, PromoteFile, RecordConnectivity,
+    RecordHeartbeats, RecordInventory, RecordKnowledge, RecordVerifications, RegisterFile, RegisterNode,
+    ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions, SetNodeState, Source,
+    StartDeletions, TaskRef, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, UpdateCluster,
+    Verification, VerificationPlan, WriteOffNodes,
 };
 use zephyrfs_core::row::route::Check;
+use zephyrfs_core::row::stored::StoredKind;
 use zephyrfs_core::row::{
     AfterDrain, Allowance, Announcement, Attributes, Cause, Connectivity, DataSettings, DropRoom, FileKind,
-    Fingerprint, Form, KeptBackup, Knowledge, Link, LinkOperation, Metadata, NodeStatus, Shard, TaskKind,
-    TaskReason, TokenKind,
+    Fingerprint, Form, KeptBackup, Knowledge, Link, LinkOperation, Metadata, NewRow, NodeStatus, Shard,
+    TaskKind, TaskReason, TokenDraft, TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{
@@ -156,9 +159,9 @@ golden!(commands, "command", Command {
         tasks: vec![TaskRef { node: node("node-1"), chunk: chunk_id(), id: TaskId::from_bytes([8; 16]) }],
         wanted: 3,
     }),
-    Command::ChangeToken(_) => Command::ChangeToken(ChangeToken {
-        token: "0123456789abcdef".to_owned(),
-        change: TokenChange::Create {
+    ChangeToken(_) => Command::ChangeNamedRow(ChangeNamedRow {
+        id: "0123456789abcdef".to_owned(),
+        change: NamedChange::Create(NewRow::from(TokenDraft {
             name: "backup".to_owned(),
             role: "viewer".to_owned(),
             digest: Fingerprint::from_bytes([9; 32]),
@@ -166,7 +169,7 @@ golden!(commands, "command", Command {
             node: Some(node("node-1")),
             prefixes: Vec::new(),
             kind: TokenKind::Token,
-        },
+        })),
     }),
     Command::DeleteFileIf(_) => Command::DeleteFileIf(DeleteFileIf {
         deletion: DeleteFile { file: file_id(), keep_for: Millis::new(0) },
@@ -491,9 +494,9 @@ fn commands_with_content_of_version_11() {
         })
     };
     let token = |kind| {
-        Command::ChangeToken(ChangeToken {
-            token: "t".to_owned(),
-            change: TokenChange::Create {
+        Command::ChangeNamedRow(ChangeNamedRow {
+            id: "t".to_owned(),
+            change: NamedChange::Create(NewRow::from(TokenDraft {
                 name: "n".to_owned(),
                 role: "client".to_owned(),
                 digest: Fingerprint::from_bytes([9; 32]),
@@ -501,7 +504,7 @@ fn commands_with_content_of_version_11() {
                 node: None,
                 prefixes: vec!["photos/".to_owned()],
                 kind,
-            },
+            })),
         })
     };
     let commands = [
@@ -594,13 +597,13 @@ fn commands_with_content_of_version_16() {
         relays: vec!["h".to_owned()],
     };
     let create = |kind| {
-        Command::ChangeToken(ChangeToken {
-            token: "t".to_owned(),
-            change: TokenChange::note("n".to_owned(), kind, None),
+        Command::ChangeNamedRow(ChangeNamedRow {
+            id: "t".to_owned(),
+            change: NamedChange::Create(NewRow::without_secret("n".to_owned(), kind, None)),
         })
     };
     let link = |operation| {
-        create(TokenKind::Link(Box::new(Link {
+        create(StoredKind::Link(Box::new(Link {
             file: file_id(),
             operation,
             named_since: Some(time(5)),
@@ -609,8 +612,8 @@ fn commands_with_content_of_version_16() {
     let commands = [
         Command::UpdateCluster(UpdateCluster::Hold),
         Command::UpdateCluster(UpdateCluster::WantBackup),
-        create(TokenKind::Replica(Box::new(announcement))),
-        create(TokenKind::Recovery {
+        create(StoredKind::Announcement(Box::new(announcement))),
+        create(StoredKind::Recovery {
             later_nodes: vec![node("node-1")],
             lost_cluster: 1,
         }),
@@ -623,9 +626,9 @@ fn commands_with_content_of_version_16() {
         link(LinkOperation::Write),
         link(LinkOperation::Delete),
         link(LinkOperation::Drop(DropRoom::new(ByteSize::new(9)))),
-        Command::ChangeToken(ChangeToken {
-            token: "t".to_owned(),
-            change: TokenChange::CountDrop {
+        Command::ChangeNamedRow(ChangeNamedRow {
+            id: "t".to_owned(),
+            change: NamedChange::CountDrop {
                 size: ByteSize::new(2),
                 is_given_up: true,
             },

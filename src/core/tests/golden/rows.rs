@@ -1,12 +1,15 @@
 //! Encodings of stored rows and dumps.
 
 use zephyrfs_core::id::Stage;
+// The golden file has the name from the release.
+use zephyrfs_core::row::Row::Named as Token;
 use zephyrfs_core::row::stored::StoredDisk;
 use zephyrfs_core::row::{
-    AfterDrain, AppliedPolicies, Attributes, Cause, ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState,
-    Fate, FileKind, FileRow, Fingerprint, Form, HeartbeatRow, History, NodeStatus, ObservedState, PolicyRow,
-    PolicySettings, Provenance, Reach, ReleaseRow, RepairControl, Reprieve, RequestRow, Row, Shard, Sighting,
-    TaskKind, TaskReason, TokenKind, TokenRow,
+    AfterDrain, Announcement, AnnouncementRow, AppliedPolicies, Attributes, Cause, CertificateWarningRow,
+    ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState, Fate, FileKind, FileRow, Fingerprint, Form,
+    HeartbeatRow, History, Link, LinkOperation, LinkRow, NamedRow, NodeStatus, ObservedState, PolicyRow,
+    PolicySettings, Provenance, Reach, RecoveryRow, ReleaseRow, RepairControl, Reprieve, RequestRow, Row,
+    Shard, Sighting, TaskKind, TaskReason, TokenKind, TokenRow,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Response, Totals, Usage};
@@ -54,7 +57,7 @@ golden!(rows, "row", Row {
     }),
     Row::Request(..) => Row::Request("key".to_owned(), RequestRow::new(Fingerprint::from_bytes([0xab; 32]), Response::FileDeleted, time(86_400_000))),
     Row::Task(..) => Row::Task(node("node-1"), chunk_id(), task(TaskKind::Delete)),
-    Row::Token(..) => Row::Token("0123456789abcdef".to_owned(), TokenRow {
+    Token(..) => Row::Named("0123456789abcdef".to_owned(), NamedRow::Token(TokenRow {
         name: "backup".to_owned(),
         role: "viewer".to_owned(),
         digest: Fingerprint::from_bytes([9; 32]),
@@ -64,7 +67,7 @@ golden!(rows, "row", Row {
         prefixes: Vec::new(),
         kind: TokenKind::Token,
         assigned_at: None,
-    }),
+    })),
     Row::Policy(..) => Row::Policy("photos/".to_owned(), PolicyRow {
         settings: PolicySettings { copies: Some(4), keep_deleted: Some(Millis::new(300)), quota: Some(ByteSize::new(1 << 40)), ..PolicySettings::default() },
         id: request(),
@@ -161,6 +164,36 @@ golden!(lost_chunks, "lost_chunk", ChunkRow {
         other_sizes: Vec::new(),
         codings: Vec::new(),
     },
+});
+
+golden!(named_rows, "named_row", NamedRow {
+    NamedRow::Token(_) => NamedRow::Token(TokenRow {
+        name: "n".to_owned(),
+        role: "r".to_owned(),
+        digest: Fingerprint::from_bytes([9; 32]),
+        created_at: time(1),
+        expires_at: None,
+        node: None,
+        prefixes: Vec::new(),
+        kind: TokenKind::Invitation { uses: 2, zone: Some("z".to_owned()), away_for: Some(Millis::new(3)) },
+        assigned_at: None,
+    }),
+    NamedRow::Link(_) => NamedRow::Link(LinkRow {
+        link: Link { file: "f".into(), operation: LinkOperation::Write, named_since: None },
+        created_at: time(1),
+        expires_at: time(2),
+    }),
+    NamedRow::Announcement(_) => NamedRow::Announcement(AnnouncementRow {
+        replica: "a".to_owned(),
+        announcement: Box::new(Announcement { address: "b".to_owned(), ..Announcement::default() }),
+        created_at: time(1),
+    }),
+    NamedRow::CertificateWarning(_) => NamedRow::CertificateWarning(CertificateWarningRow {
+        text: "t".to_owned(),
+        created_at: time(1),
+        expires_at: time(2),
+    }),
+    NamedRow::Recovery(_) => NamedRow::Recovery(RecoveryRow { later_nodes: Vec::new(), lost_cluster: 7, backup_at: time(1) }),
 });
 
 golden!(disk_states, "disk_state", StoredDisk {

@@ -11,7 +11,7 @@ use zephyrfs_core::engine::{
     Freshness, KnownNode, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
 };
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, NamedRow, TaskRow};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{EncodedRows, Proposal, ReadSet, Response, Totals, View};
 
@@ -196,11 +196,11 @@ impl Engine for PostgresEngine {
         self.read("requests", query).await
     }
 
-    async fn tokens(
+    async fn named_rows(
         &self,
         after: Option<String>,
         limit: usize,
-    ) -> Result<Page<String, TokenRow>, EngineError> {
+    ) -> Result<Page<String, NamedRow>, EngineError> {
         let after = after.unwrap_or_default();
         let query = async |connection: &mut Session| tokens_after(connection, &after, limit).await;
         self.read("tokens", query).await

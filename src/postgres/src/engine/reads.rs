@@ -9,7 +9,7 @@ use sqlx::{AssertSqlSafe, Executor as _, Row as _, query, query_scalar};
 use zephyrfs_core::command::ExpireNodes;
 use zephyrfs_core::engine::{At, KnownNode, NodeWithHeartbeat, Page, StorageReport, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
-use zephyrfs_core::row::{ChunkRow, FileRow, Row, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, NamedRow, Row, TaskRow};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 
 use crate::columns::{Time, Uuid, from_bigint, to_bigint};
@@ -178,7 +178,7 @@ pub(super) async fn tokens_after(
     connection: &mut Session,
     after: &str,
     limit: usize,
-) -> Result<Page<String, TokenRow>, StoreError> {
+) -> Result<Page<String, NamedRow>, StoreError> {
     let sql = format!(
         "SELECT {} FROM tokens WHERE token_id > $1 ORDER BY token_id LIMIT $2",
         tokens::COLUMNS

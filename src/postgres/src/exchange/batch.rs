@@ -2,7 +2,7 @@
 
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::row::{
-    ChunkRow, FileRow, HeartbeatRow, NodeRow, PolicyRow, ReleaseRow, RequestRow, Row, TaskRow, TokenRow,
+    ChunkRow, FileRow, HeartbeatRow, NamedRow, NodeRow, PolicyRow, ReleaseRow, RequestRow, Row, TaskRow,
 };
 
 use crate::error::StoreError;
@@ -31,7 +31,7 @@ pub(super) struct RowBatch {
     releases: Vec<(RequestId, ReleaseRow)>,
     requests: Vec<(String, RequestRow)>,
     tasks: Vec<(NodeId, ChunkId, TaskRow)>,
-    tokens: Vec<(String, TokenRow)>,
+    tokens: Vec<(String, NamedRow)>,
     policies: Vec<(String, PolicyRow)>,
     weight: usize,
     bytes: usize,
@@ -45,7 +45,7 @@ impl RowBatch {
             Row::File(_, file) => 1 + file.chunks.len(),
             Row::Chunk(_, chunk) => 1 + chunk.replicas.len(),
             Row::Release(_, release) => MAX_WEIGHT / MAX_PARTS + release.chunks.len(),
-            Row::Request(..) | Row::Token(..) => MAX_WEIGHT / MAX_PARTS,
+            Row::Request(..) | Row::Named(..) => MAX_WEIGHT / MAX_PARTS,
             Row::Node(..) | Row::Beat(..) | Row::Sharer(..) | Row::Task(..) | Row::Policy(..) => 1,
         };
         match row {
@@ -57,7 +57,7 @@ impl RowBatch {
             Row::Release(id, row) => self.releases.push((id, row)),
             Row::Request(key, row) => self.requests.push((key, row)),
             Row::Task(node, chunk, row) => self.tasks.push((node, chunk, row)),
-            Row::Token(id, row) => self.tokens.push((id, row)),
+            Row::Named(id, row) => self.tokens.push((id, row)),
             Row::Policy(prefix, row) => self.policies.push((prefix, row)),
         }
     }

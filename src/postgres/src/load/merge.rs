@@ -44,8 +44,8 @@ pub(crate) fn view_for(all: &View, reads: &ReadSet) -> View {
     for key in &reads.requests {
         copy(&all.requests, key, &mut part.requests);
     }
-    for id in &reads.tokens {
-        copy(&all.tokens, id, &mut part.tokens);
+    for id in &reads.named {
+        copy(&all.named, id, &mut part.named);
     }
     part.policies = all.policies.selected_by(reads);
     part.cluster = all.cluster.clone().filter(|_| reads.cluster);
@@ -70,8 +70,8 @@ pub(crate) fn apply(view: &mut View, mutations: &[Mutation]) {
             Mutation::DeleteRelease(id) => drop(view.releases.remove(&id)),
             Mutation::PutRequest(id, row) => drop(view.requests.insert(id, row)),
             Mutation::DeleteRequest(id) => drop(view.requests.remove(&id)),
-            Mutation::PutToken(id, row) => drop(view.tokens.insert(id, row)),
-            Mutation::DeleteToken(id) => drop(view.tokens.remove(&id)),
+            Mutation::PutNamed(id, row) => drop(view.named.insert(id, row)),
+            Mutation::DeleteNamed(id) => drop(view.named.remove(&id)),
             Mutation::PutPolicy(id, row) => drop(view.policies.0.insert(id, row)),
             Mutation::DeletePolicy(id) => drop(view.policies.0.remove(&id)),
             Mutation::PutCluster(row) => view.cluster = Some(*row),
@@ -94,7 +94,7 @@ pub(crate) fn merge_read_sets<'r>(reads: impl IntoIterator<Item = &'r ReadSet>) 
         all.file_chunks.extend_from_slice(&one.file_chunks);
         all.chunks.extend_from_slice(&one.chunks);
         all.requests.extend_from_slice(&one.requests);
-        all.tokens.extend_from_slice(&one.tokens);
+        all.named.extend_from_slice(&one.named);
         all.copy_nodes |= one.copy_nodes;
         all.cluster |= one.cluster;
         all.policies |= one.policies;

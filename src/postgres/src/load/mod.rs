@@ -124,7 +124,7 @@ impl Loaded {
             Part::Tokens => {
                 let (id, token) = tokens::read(row)?;
                 note(Versioned::Tokens, &id, "token_version")?;
-                view.tokens.insert(id, token);
+                view.named.insert(id, token);
             }
             Part::Cluster => {
                 note(Versioned::Cluster, &"", "cluster_version")?;

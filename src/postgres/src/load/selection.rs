@@ -88,7 +88,7 @@ impl Selection {
             ),
             (
                 Part::Tokens,
-                &reads.tokens,
+                &reads.named,
                 tokens::COLUMNS,
                 "token_version FROM tokens WHERE token_id",
             ),

@@ -1,8 +1,8 @@
-//! Tokens of clients.
+//! Tokens and the other named rows.
 
 use sqlx::Row as _;
 use sqlx::postgres::PgRow;
-use zephyrfs_core::row::TokenRow;
+use zephyrfs_core::row::NamedRow;
 
 use crate::columns::{decode, encode};
 use crate::error::StoreError;
@@ -10,7 +10,7 @@ use crate::statement::Statement;
 
 pub(crate) const COLUMNS: &str = "token_id, token";
 
-pub(crate) fn read(row: &PgRow) -> Result<(String, TokenRow), StoreError> {
+pub(crate) fn read(row: &PgRow) -> Result<(String, NamedRow), StoreError> {
     Ok((
         row.try_get("token_id")?,
         decode("a token", row.try_get("token")?)?,
@@ -18,7 +18,7 @@ pub(crate) fn read(row: &PgRow) -> Result<(String, TokenRow), StoreError> {
 }
 
 /// Adds a new token. This conflicts if another transaction has inserted the id since it was read.
-pub(crate) fn insert(statement: &mut Statement, id: &str, row: &TokenRow) -> Result<(), StoreError> {
+pub(crate) fn insert(statement: &mut Statement, id: &str, row: &NamedRow) -> Result<(), StoreError> {
     let (id, token) = (statement.bind(id)?, statement.bind(encode(row)?)?);
     statement.add(&format!(
         "INSERT INTO tokens ({COLUMNS}) VALUES (${id}, ${token})"
@@ -26,7 +26,7 @@ pub(crate) fn insert(statement: &mut Statement, id: &str, row: &TokenRow) -> Res
     Ok(())
 }
 
-pub(crate) fn update(statement: &mut Statement, id: &str, row: &TokenRow) -> Result<(), StoreError> {
+pub(crate) fn update(statement: &mut Statement, id: &str, row: &NamedRow) -> Result<(), StoreError> {
     let (id, token) = (statement.bind(id)?, statement.bind(encode(row)?)?);
     statement.add(&format!(
         "UPDATE tokens SET token = ${token} WHERE token_id = ${id}"

@@ -124,7 +124,7 @@ fn write_rows(statement: &mut Statement, plan: &WritePlan<'_>, loaded: &Loaded) 
                 WriteMode::Update => releases::update_progress(statement, *id, row.done)?,
             }
         }
-        for (id, row) in written(&plan.tokens, &view.tokens, mode) {
+        for (id, row) in written(&plan.named, &view.named, mode) {
             match mode {
                 WriteMode::Insert => tokens::insert(statement, id, row)?,
                 WriteMode::Update => tokens::update(statement, id, row)?,
@@ -146,7 +146,7 @@ fn write_rows(statement: &mut Statement, plan: &WritePlan<'_>, loaded: &Loaded) 
         ]
         .concat(),
     )?;
-    tokens::delete(statement, &deleted(&plan.tokens, &view.tokens))?;
+    tokens::delete(statement, &deleted(&plan.named, &view.named))?;
     tasks::delete(statement, &deleted(&plan.tasks, &view.tasks))?;
     plan.cluster
         .map_or(Ok(()), |row| cluster::put(statement, row, view.cluster.is_some()))

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use zephyrfs_core::engine::TaskKey;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::row::{
-    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NodeRow, PolicyRow, ReleaseRow, RequestRow, TaskRow,
-    TokenRow, users,
+    ChunkRow, ClusterRow, FileRow, HeartbeatRow, NamedRow, NodeRow, PolicyRow, ReleaseRow, RequestRow,
+    TaskRow, users,
 };
 use zephyrfs_core::{Mutation, View};
 
@@ -31,7 +31,7 @@ pub(super) struct WritePlan<'m> {
     pub(super) releases: Rows<'m, RequestId, ReleaseRow>,
     pub(super) requests: Rows<'m, String, RequestRow>,
     pub(super) tasks: Rows<'m, TaskKey, TaskRow>,
-    pub(super) tokens: Rows<'m, String, TokenRow>,
+    pub(super) named: Rows<'m, String, NamedRow>,
     pub(super) policies: Rows<'m, String, PolicyRow>,
     pub(super) cluster: Option<&'m ClusterRow>,
 }
@@ -83,8 +83,8 @@ impl<'m> WritePlan<'m> {
                 Mutation::DeleteTask(node, chunk) => {
                     _ = plan.tasks.insert((node.clone(), chunk.clone()), None)
                 }
-                Mutation::PutToken(id, row) => _ = plan.tokens.insert(id.clone(), Some(row)),
-                Mutation::DeleteToken(id) => _ = plan.tokens.insert(id.clone(), None),
+                Mutation::PutNamed(id, row) => _ = plan.named.insert(id.clone(), Some(row)),
+                Mutation::DeleteNamed(id) => _ = plan.named.insert(id.clone(), None),
                 Mutation::PutPolicy(prefix, row) => _ = plan.policies.insert(prefix.clone(), Some(row)),
                 Mutation::DeletePolicy(prefix) => _ = plan.policies.insert(prefix.clone(), None),
                 Mutation::PutCluster(row) => plan.cluster = Some(row),
@@ -122,7 +122,7 @@ impl<'m> WritePlan<'m> {
             Exclusive,
             self.tasks.keys().map(|(node, chunk)| task_key(node, chunk)),
         )?;
-        versions.check(statement, Versioned::Tokens, Exclusive, self.tokens.keys())?;
+        versions.check(statement, Versioned::Tokens, Exclusive, self.named.keys())?;
         versions.check(statement, Versioned::Cluster, Exclusive, self.cluster.map(|_| ""))?;
         // These get new versions, so that a concurrent decision about them is made again.
         let chunks = view.chunks.keys().filter(|id| !self.chunks.contains_key(*id));

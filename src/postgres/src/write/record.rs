@@ -71,8 +71,8 @@ pub(super) fn record(mutations: &[Mutation], view: &View) -> ChangeRecord {
             | Mutation::PutRelease(..)
             | Mutation::DeleteRelease(..)
             | Mutation::PutRequest(..)
-            | Mutation::PutToken(..)
-            | Mutation::DeleteToken(..)
+            | Mutation::PutNamed(..)
+            | Mutation::DeleteNamed(..)
             | Mutation::DeleteRequest(..) => {}
         }
     }

@@ -180,7 +180,7 @@ impl Access {
             .collect();
         let reads = ReadSet {
             files: vec![upload.clone(), file.clone()],
-            tokens: keys.into_iter().filter_map(key_row).take(MAX_KEYS).collect(),
+            named: keys.into_iter().filter_map(key_row).take(MAX_KEYS).collect(),
             ..ReadSet::default()
         };
         let view = self

@@ -1,7 +1,7 @@
 //! Certificates of replicas that expire soon. Each replica knows only its own, so they tell each other through the state.
 
-use zephyrfs_core::command::TokenChange;
-use zephyrfs_core::row::TokenKind;
+use zephyrfs_core::command::NamedChange;
+use zephyrfs_core::row::{NamedRow, NewRow};
 use zephyrfs_core::units::Millis;
 
 use super::Access;
@@ -25,30 +25,30 @@ impl Access {
             .read(
                 "the certificates",
                 None,
-                self.base.engine.tokens(Some(PREFIX.to_owned()), MAX_REPORTS),
+                self.base.engine.named_rows(Some(PREFIX.to_owned()), MAX_REPORTS),
             )
             .await?;
-        let (known, others): (Vec<_>, Vec<_>) = page
-            .items
-            .into_iter()
-            .filter(|(_, row)| row.kind == TokenKind::ExpiringCertificate && !row.is_expired(now))
-            .partition(|(other, _)| *other == id);
+        let warnings = page.items.into_iter().filter_map(|(id, row)| match row {
+            NamedRow::CertificateWarning(warning) if now < warning.expires_at => Some((id, warning)),
+            _ => None,
+        });
+        let (known, others): (Vec<_>, Vec<_>) = warnings.partition(|(other, _)| *other == id);
         *self.expiring.write() = others
             .into_iter()
-            .map(|(_, row)| row.name)
+            .map(|(_, row)| row.text)
             .chain(own.clone())
             .collect();
         let change = match (own, known.first()) {
-            (Some(name), known)
+            (Some(text), known)
                 if known
-                    .is_none_or(|(_, row)| row.name != name || now.since(row.created_at) > REPEAT_AFTER) =>
+                    .is_none_or(|(_, row)| row.text != text || now.since(row.created_at) > REPEAT_AFTER) =>
             {
-                TokenChange::note(name, TokenKind::ExpiringCertificate, Some(REPEAT_AFTER.times(2)))
+                NamedChange::Create(NewRow::certificate_warning(text, REPEAT_AFTER.times(2)))
             }
-            (None, Some(_)) => TokenChange::Revoke,
+            (None, Some(_)) => NamedChange::Revoke,
             _ => return Ok(()),
         };
-        self.change_token(id, change, None, &RequestContext::default())
+        self.change_named_row(id, change, None, &RequestContext::default())
             .await
             .map(drop)
     }

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use zephyrfs_core::command::TokenChange;
+use zephyrfs_core::command::NamedChange;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::TokenKind;
-use zephyrfs_core::row::capability::{AWAY_FOR, REGION, ZONE};
+use zephyrfs_core::row::capability::{AWAY_FOR, JOINED, REGION, ZONE};
 use zephyrfs_core::row::route::is_encrypted;
 use zephyrfs_core::units::Millis;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
-use zephyrfs_tls::joined::{JOINED_CAPABILITY, NodeAuthority, token_id_of};
+use zephyrfs_tls::joined::{NodeAuthority, token_id_of};
 use zephyrfs_tls::{Role, from_pem};
 
 use super::tokens::{digest, parse};
@@ -215,9 +215,9 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
         };
         // First, so that a failure does not use up the invitation.
         let certificate = self.certify(&node, &request.public_key, &context)?;
-        self.change_token(
+        self.change_named_row(
             token.to_owned(),
-            TokenChange::Join {
+            NamedChange::Join {
                 invitation,
                 node,
                 digest: digest(secret),
@@ -273,7 +273,7 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
     ) -> Result<(), ServiceError> {
         let Ok((_, token)) = caller(context, Role::JoinedNode) else {
             if context.scope.is_enforced() {
-                capabilities.remove(JOINED_CAPABILITY);
+                capabilities.remove(JOINED);
             }
             return Ok(());
         };
@@ -284,13 +284,10 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
                 "must begin with https:// for a node that has joined with an invitation",
             );
         }
-        capabilities.insert(JOINED_CAPABILITY.to_owned(), "1".to_owned());
-        let row = self
-            .view_of_token(token.to_owned(), None)
-            .await?
-            .tokens
-            .remove(token);
-        let Some(TokenKind::JoinedNode { zone, away_for }) = row.map(|row| row.kind) else {
+        capabilities.insert(JOINED.to_owned(), "1".to_owned());
+        let view = self.view_of_named_row(token.to_owned(), None).await?;
+        let Some(TokenKind::JoinedNode { zone, away_for }) = view.token(token).map(|row| row.kind.clone())
+        else {
             return Ok(());
         };
         if let Some(span) = away_for {

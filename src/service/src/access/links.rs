@@ -1,13 +1,13 @@
-//! The links of gateways. Their rows are stored among the tokens, which also expire by themselves.
+//! The links of gateways. They are named rows, which expire by themselves.
 //!
 //! The id of a row is `link-AUTHOR-ID`. So a caller can reach only its own links, and one scan lists them.
 
 use std::time::Duration;
 
-use zephyrfs_core::command::{PAGE, TokenChange};
+use zephyrfs_core::command::{NamedChange, PAGE};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::FileId;
-use zephyrfs_core::row::{DropRoom, FileRow, Link, LinkOperation, TokenKind, TokenRow};
+use zephyrfs_core::row::{DropRoom, FileRow, Link, LinkOperation, LinkRow, NamedRow, NewRow};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_core::{ReadSet, Rejection};
 use zephyrfs_proto::rest;
@@ -32,38 +32,33 @@ fn seconds(time: Timestamp) -> i64 {
 /// A link whose row has not expired.
 struct StoredLink {
     id: String,
-    link: Link,
-    created_at: Timestamp,
-    expires_at: Timestamp,
+    row: LinkRow,
 }
 
 impl StoredLink {
-    fn of(id: &str, row: TokenRow, now: Timestamp) -> Option<Self> {
-        let expires_at = row.expires_at.filter(|_| !row.is_expired(now))?;
-        let TokenKind::Link(link) = row.kind else {
-            return None;
-        };
-        Some(Self {
-            id: id.to_owned(),
-            link: *link,
-            created_at: row.created_at,
-            expires_at,
-        })
+    fn of(id: &str, row: NamedRow, now: Timestamp) -> Option<Self> {
+        match row {
+            NamedRow::Link(row) if now < row.expires_at => Some(Self {
+                id: id.to_owned(),
+                row,
+            }),
+            _ => None,
+        }
     }
 
     fn into_record(self) -> rest::LinkRecord {
         let record = rest::LinkRecord {
             id: self.id,
-            file_id: self.link.file.to_string(),
-            created_at: seconds(self.created_at),
-            expires_at: seconds(self.expires_at),
+            file_id: self.row.link.file.to_string(),
+            created_at: seconds(self.row.created_at),
+            expires_at: seconds(self.row.expires_at),
             ..rest::LinkRecord::default()
         };
         let with = |operation| rest::LinkRecord {
             operation,
             ..record.clone()
         };
-        match self.link.operation {
+        match self.row.link.operation {
             LinkOperation::Read => record,
             LinkOperation::ReadVersion(version) => rest::LinkRecord { version, ..record },
             LinkOperation::Write => with(rest::LinkOperation::Write),
@@ -121,20 +116,22 @@ impl Access {
         let valid_for = credential_end.map_or(valid_for, |end| {
             valid_for.min(Duration::from_secs(end.saturating_sub(now.as_millis() / 1_000)))
         });
+        let link = Link {
+            file: file.clone(),
+            operation,
+            named_since,
+        };
+        let change = NamedChange::Create(NewRow::link(link.clone(), valid_for.into()));
         let stored = StoredLink {
             id: format!("{:016x}", rand::random::<u64>()),
-            link: Link {
-                file: file.clone(),
-                operation,
-                named_since,
+            row: LinkRow {
+                link,
+                created_at: now,
+                expires_at: now.plus(valid_for.into()),
             },
-            created_at: now,
-            expires_at: now.plus(valid_for.into()),
         };
-        let kind = TokenKind::Link(Box::new(stored.link.clone()));
-        let change = TokenChange::note("link".to_owned(), kind, Some(valid_for.into()));
         let row_id = start_of_rows(&context.scope) + &stored.id;
-        let creation = self.change_token(row_id, change, None, &context);
+        let creation = self.change_named_row(row_id, change, None, &context);
         let index = context.scope.audit(&file, creation, |_| Some("shared")).await?;
         Ok(At {
             index,
@@ -187,14 +184,14 @@ impl Access {
     ) -> Result<At<rest::LinkRecord>, ServiceError> {
         let row_id = self.row_of_link(&id, &context)?;
         let reads = ReadSet {
-            tokens: vec![row_id.clone()],
+            named: vec![row_id.clone()],
             ..ReadSet::default()
         };
         let view = self
             .base
             .view("the link", reads, context.freshness, context.deadline);
         let At { index, mut value } = view.await?;
-        let row = value.tokens.remove(&row_id);
+        let row = value.named.remove(&row_id);
         let stored = row.and_then(|row| StoredLink::of(&id, row, self.base.now()));
         let mut valid = self.still_valid(Vec::from_iter(stored), index, &context).await?;
         match valid.pop() {
@@ -211,7 +208,7 @@ impl Access {
     /// # Errors
     /// [`ServiceError`]; `Rejected` if it does not exist.
     pub async fn withdraw_link(&self, id: String, context: RequestContext) -> Result<At<()>, ServiceError> {
-        let index = self.change_link(&id, TokenChange::Revoke, &context).await?;
+        let index = self.change_link(&id, NamedChange::Revoke, &context).await?;
         self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value: () })
     }
@@ -226,7 +223,7 @@ impl Access {
         request: rest::CountDropRequest,
         context: RequestContext,
     ) -> Result<At<()>, ServiceError> {
-        let change = TokenChange::CountDrop {
+        let change = NamedChange::CountDrop {
             size: ByteSize::new(request.size),
             is_given_up: request.is_given_up,
         };
@@ -237,7 +234,7 @@ impl Access {
     async fn change_link(
         &self,
         id: &str,
-        change: TokenChange,
+        change: NamedChange,
         context: &RequestContext,
     ) -> Result<AppliedIndex, ServiceError> {
         let row_id = self.row_of_link(id, context)?;
@@ -245,7 +242,7 @@ impl Access {
             .text(&row_id)
             .text(&format!("{change:?}"))
             .finish();
-        self.change_token(row_id, change, Some(fingerprint), context)
+        self.change_named_row(row_id, change, Some(fingerprint), context)
             .await
     }
 
@@ -265,7 +262,7 @@ impl Access {
         let start = start_of_rows(&context.scope);
         let now = self.base.now();
         let mut value = Vec::new();
-        let mut scan = self.base.scan_tokens().after(start.clone());
+        let mut scan = self.base.scan_named_rows().after(start.clone());
         while let Some(page) = scan.next_page().await? {
             for (row_id, row) in page {
                 let Some(id) = row_id.strip_prefix(&start) else {
@@ -287,7 +284,7 @@ impl Access {
         let mut records = Vec::new();
         while !links.is_empty() {
             let batch: Vec<_> = links.drain(..links.len().min(PAGE)).collect();
-            let mut files: Vec<_> = batch.iter().map(|stored| stored.link.file.clone()).collect();
+            let mut files: Vec<_> = batch.iter().map(|stored| stored.row.link.file.clone()).collect();
             files.sort();
             files.dedup();
             let reads = ReadSet {
@@ -298,7 +295,7 @@ impl Access {
                 .base
                 .view("the files", reads, local_at(index), context.deadline);
             let files = view.await?.value.files;
-            let is_valid = |stored: &StoredLink| !stored.link.has_ended(files.get(&stored.link.file));
+            let is_valid = |stored: &StoredLink| !stored.row.link.has_ended(files.get(&stored.row.link.file));
             records.extend(batch.into_iter().filter(is_valid).map(StoredLink::into_record));
         }
         Ok(records)

@@ -87,7 +87,7 @@ impl Access {
     ) -> Result<At<bool>, ServiceError> {
         let token = token_id_of(&request.node_id);
         let reads = ReadSet {
-            tokens: vec![token.clone()],
+            named: vec![token.clone()],
             ..ReadSet::default()
         };
         // A replica that lags would end the tunnel of a new node, or keep that of a revoked one.

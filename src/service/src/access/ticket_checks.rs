@@ -89,7 +89,7 @@ impl Access {
             .map(revocation_row);
         let rows = [key_row(head.key), token.map(str::to_owned), revocation.clone()];
         let reads = ReadSet {
-            tokens: rows.into_iter().flatten().collect(),
+            named: rows.into_iter().flatten().collect(),
             ..ReadSet::default()
         };
         let view = self
@@ -100,7 +100,7 @@ impl Access {
         let now = self.base.now();
         let is_current = now.as_millis() / 1_000 < head.expires_at
             && token.is_none_or(|id| valid_token(&view, id, now).is_some())
-            && revocation.is_none_or(|id| !view.tokens.contains_key(&id));
+            && revocation.is_none_or(|id| !view.named.contains_key(&id));
         let Some(key) = public_key(&view, head.key)
             .filter(|key| is_current && ticket.is_for(key, &check.node_id, &check.chunk_id))
         else {

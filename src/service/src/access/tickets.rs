@@ -5,17 +5,16 @@ use std::fmt;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use zephyrfs_core::command::{PAGE, TokenChange};
+use zephyrfs_core::command::{NamedChange, PAGE};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
 use zephyrfs_core::row::route::Site;
-use zephyrfs_core::row::{Fingerprint, TokenKind};
+use zephyrfs_core::row::{Fingerprint, NewRow, TokenDraft, TokenKind};
 use zephyrfs_core::{ReadSet, View};
+use zephyrfs_proto::capability;
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_tls::joined::{JOINED_CAPABILITY, server_name};
-use zephyrfs_tls::{
-    ChunkOperation, TICKET_SIZES_CAPABILITY, TICKET_TREES_CAPABILITY, TicketKey, TicketPlace,
-};
+use zephyrfs_tls::joined::server_name;
+use zephyrfs_tls::{ChunkOperation, TicketKey, TicketPlace};
 
 use super::Access;
 use super::assembly::ASSEMBLE;
@@ -110,7 +109,7 @@ impl Access {
         let key = self.ticket_key.as_ref().ok_or(ServiceError::Internal)?;
         let reads = ReadSet {
             nodes: places.iter().map(|(_, node)| node.clone()).collect(),
-            tokens: key_row(key.id()).into_iter().collect(),
+            named: key_row(key.id()).into_iter().collect(),
             ..ReadSet::default()
         };
         let At { index, value: view } = self
@@ -135,7 +134,7 @@ impl Access {
                 .is_some_and(|row| row.capabilities.contains_key(capability))
         };
         let name = |(_, node): &(ChunkId, NodeId)| {
-            if has(node, JOINED_CAPABILITY) {
+            if has(node, capability::JOINED) {
                 server_name(node.as_str())
             } else {
                 String::new()
@@ -155,8 +154,8 @@ impl Access {
                 size: sizes
                     .get(chunk)
                     .copied()
-                    .filter(|_| has(node, TICKET_SIZES_CAPABILITY)),
-                may_share: has(node, TICKET_TREES_CAPABILITY),
+                    .filter(|_| has(node, capability::TICKET_SIZES)),
+                may_share: has(node, capability::TICKET_TREES),
             })
             .collect();
         let tickets = key.tickets(&holder, operation, expires_at, &wanted);
@@ -260,7 +259,7 @@ impl Access {
     pub(super) async fn published_key(&self, context: &RequestContext) -> Result<&TicketKey, ServiceError> {
         let key = self.ticket_key.as_ref().ok_or(ServiceError::Internal)?;
         let reads = ReadSet {
-            tokens: key_row(key.id()).into_iter().collect(),
+            named: key_row(key.id()).into_iter().collect(),
             ..ReadSet::default()
         };
         let view = self
@@ -280,10 +279,10 @@ impl Access {
     ) -> Result<(), ServiceError> {
         let id = key_row(key.id()).ok_or(ServiceError::Internal)?;
         let renew_by = self.base.now().plus((KEY_VALIDITY / 2).into());
-        if view.tokens.get(&id).is_some_and(|row| !row.is_expired(renew_by)) {
+        if view.named.get(&id).is_some_and(|row| !row.is_expired(renew_by)) {
             return Ok(());
         }
-        let change = TokenChange::Create {
+        let change = NamedChange::Create(NewRow::from(TokenDraft {
             name: String::new(),
             role: String::new(),
             digest: Fingerprint::from_bytes(key.public()),
@@ -291,8 +290,8 @@ impl Access {
             node: None,
             prefixes: Vec::new(),
             kind: TokenKind::TicketKey,
-        };
-        match self.change_token(id, change, None, context).await {
+        }));
+        match self.change_named_row(id, change, None, context).await {
             // Nothing that the client asked for is in doubt.
             Err(ServiceError::UnknownOutcome { reason }) => Err(ServiceError::Unavailable { reason }),
             changed => changed.map(drop),
@@ -421,7 +420,7 @@ pub(crate) fn key_row(key: &str) -> Option<String> {
 
 /// Returns a key that the view has.
 pub(crate) fn public_key<'v>(view: &'v View, key: &str) -> Option<&'v [u8]> {
-    let row = view.tokens.get(&key_row(key)?)?;
+    let row = view.token(&key_row(key)?)?;
     (row.kind == TokenKind::TicketKey).then_some(row.digest.as_bytes())
 }
 

@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use zephyrfs_core::command::{ChangeToken, TokenChange};
+use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Fingerprint, TokenKind, TokenRow};
+use zephyrfs_core::row::{Fingerprint, NamedRow, NewRow, TokenDraft, TokenKind, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 use zephyrfs_proto::rest::CallerRecord;
@@ -118,7 +118,7 @@ impl Access {
         let id = format!("{:016x}", rand::random::<u64>());
         let secret = format!("{:032x}", rand::random::<u128>());
         context.scope.describe(format_args!("id {id}"));
-        let change = TokenChange::Create {
+        let change = NamedChange::Create(NewRow::from(TokenDraft {
             name,
             role,
             digest: digest(&secret),
@@ -126,8 +126,8 @@ impl Access {
             node,
             prefixes,
             kind,
-        };
-        let index = self.change_token(id.clone(), change, None, &context).await?;
+        }));
+        let index = self.change_named_row(id.clone(), change, None, &context).await?;
         let text = TokenText(format!("{TOKEN_PREFIX}{id}_{secret}"));
         Ok(At {
             index,
@@ -152,7 +152,7 @@ impl Access {
                 .engine
                 .view(ReadSet::default(), context.freshness)
                 .await?;
-            let value = self.base.engine.tokens(after, limit).await?;
+            let value = self.base.engine.named_rows(after, limit).await?;
             Ok(At { index, value })
         };
         let At { index, value: page } = self
@@ -163,8 +163,12 @@ impl Access {
             items: page
                 .items
                 .into_iter()
-                .filter(|(_, row)| !row.kind.is_internal())
-                .map(|(id, row)| TokenDetails { id, row })
+                .filter_map(|(id, row)| match row {
+                    NamedRow::Token(row) if row.kind != TokenKind::TicketKey => {
+                        Some(TokenDetails { id, row })
+                    }
+                    _ => None,
+                })
                 .collect(),
             next_page_token: page.next.as_deref().map(encode_token),
         };
@@ -202,7 +206,7 @@ impl Access {
         }
         let fingerprint = Fingerprinter::of("revoke_token").text(&token).finish();
         let index = self
-            .change_token(token, TokenChange::Revoke, Some(fingerprint), &context)
+            .change_named_row(token, NamedChange::Revoke, Some(fingerprint), &context)
             .await?;
         self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value: () })
@@ -220,7 +224,7 @@ impl Access {
     ) -> Result<At<()>, ServiceError> {
         let serial = serial_number(serial)
             .ok_or_else(|| InvalidField::new("serial", "must be 1 to 128 hex digits"))?;
-        let change = TokenChange::Create {
+        let change = NamedChange::Create(NewRow::from(TokenDraft {
             name: validate::plain_text("name", name, self.base.limits.max_id_length)?,
             role: "revoked certificate".to_owned(),
             digest: Fingerprint::from_bytes([0; 32]),
@@ -228,9 +232,9 @@ impl Access {
             node: None,
             prefixes: Vec::new(),
             kind: TokenKind::RevokedCertificate,
-        };
+        }));
         let index = self
-            .change_token(revocation_row(&serial), change, None, &context)
+            .change_named_row(revocation_row(&serial), change, None, &context)
             .await?;
         self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value: () })
@@ -243,7 +247,7 @@ impl Access {
     pub async fn revoked_certificates(&self) -> Result<BTreeSet<String>, ServiceError> {
         let start = revocation_row("");
         let mut serials = BTreeSet::new();
-        let mut scan = self.base.scan_tokens().after(start.clone());
+        let mut scan = self.base.scan_named_rows().after(start.clone());
         while let Some(page) = scan.next_page().await? {
             serials.extend(
                 page.iter()
@@ -276,7 +280,7 @@ impl Access {
         match credential {
             Credential::Certificate(serial) => self.is_revoked(serial, Some(deadline)).await,
             Credential::Token(id) => {
-                let view = self.view_of_token(id.clone(), Some(deadline)).await?;
+                let view = self.view_of_named_row(id.clone(), Some(deadline)).await?;
                 Ok(valid_token(&view, id, self.base.now()).is_none())
             }
             Credential::Provider(_) => Ok(false),
@@ -284,22 +288,22 @@ impl Access {
     }
 
     async fn is_revoked(&self, serial: &str, deadline: Option<Instant>) -> Result<bool, ServiceError> {
-        let view = self.view_of_token(revocation_row(serial), deadline).await?;
-        Ok(!view.tokens.is_empty())
+        let view = self.view_of_named_row(revocation_row(serial), deadline).await?;
+        Ok(!view.named.is_empty())
     }
 
-    /// Removes the tokens and keys that have expired.
+    /// Removes the tokens, links and other named rows that have expired.
     pub(crate) async fn remove_expired_tokens(&self) -> Result<(), ServiceError> {
-        let mut scan = self.base.scan_tokens();
+        let mut scan = self.base.scan_named_rows();
         while let Some(page) = scan.next_page().await? {
             let now = self.base.now();
             for (token, row) in page.into_iter().filter(|(_, row)| row.is_expired(now)) {
-                let command = Command::ChangeToken(ChangeToken {
-                    token: token.clone(),
-                    change: TokenChange::Revoke,
+                let command = Command::ChangeNamedRow(ChangeNamedRow {
+                    id: token.clone(),
+                    change: NamedChange::Revoke,
                 });
                 match self.base.propose_internal(command).await {
-                    Ok(_) => tracing::info!(id = token, name = row.name, "Expired token removed"),
+                    Ok(_) => tracing::info!(id = token, name = row.label(), "Expired token removed"),
                     // An operator or another round was faster.
                     Err(ServiceError::Rejected { .. }) => {}
                     Err(error) => return Err(error),
@@ -316,21 +320,24 @@ impl Access {
         node: &NodeId,
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
-        let change = TokenChange::Assign { node: node.clone() };
-        match self.change_token(token.to_owned(), change, None, context).await {
+        let change = NamedChange::Assign { node: node.clone() };
+        match self
+            .change_named_row(token.to_owned(), change, None, context)
+            .await
+        {
             Err(error @ ServiceError::Rejected { .. }) => context.scope.refuse(error),
             assigned => assigned.map(drop),
         }
     }
 
-    pub(super) async fn change_token(
+    pub(super) async fn change_named_row(
         &self,
-        token: String,
-        change: TokenChange,
+        id: String,
+        change: NamedChange,
         fingerprint: Option<Fingerprint>,
         context: &RequestContext,
     ) -> Result<AppliedIndex, ServiceError> {
-        let command = Command::ChangeToken(ChangeToken { token, change });
+        let command = Command::ChangeNamedRow(ChangeNamedRow { id, change });
         let idempotency = match fingerprint {
             Some(fingerprint) => self.base.idempotency(context, || fingerprint)?,
             None => None,
@@ -350,18 +357,18 @@ impl Access {
         let Some((id, secret)) = parse(token) else {
             return Ok(None);
         };
-        let view = self.view_of_token(id.to_owned(), None).await?;
+        let view = self.view_of_named_row(id.to_owned(), None).await?;
         let row = valid_token(&view, id, self.base.now()).filter(|row| is_same(&row.digest, &digest(secret)));
         Ok(row.map(|row| Identity::of_token(id, row)))
     }
 
-    pub(super) async fn view_of_token(
+    pub(super) async fn view_of_named_row(
         &self,
         id: String,
         deadline: Option<Instant>,
     ) -> Result<View, ServiceError> {
         let reads = ReadSet {
-            tokens: vec![id],
+            named: vec![id],
             ..ReadSet::default()
         };
         Ok(self.base.view("the token", reads, local(), deadline).await?.value)
@@ -370,7 +377,7 @@ impl Access {
 
 /// Returns the token of a client, unless it has expired.
 pub(crate) fn valid_token<'v>(view: &'v View, id: &str, now: Timestamp) -> Option<&'v TokenRow> {
-    view.tokens.get(id).filter(|row| {
+    view.token(id).filter(|row| {
         matches!(
             row.kind,
             TokenKind::Token | TokenKind::Invitation { .. } | TokenKind::JoinedNode { .. }

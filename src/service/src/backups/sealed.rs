@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use zephyrfs_cipher::{EncryptionKey, FRAME, TAG};
 use zephyrfs_core::Dumper;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Announcement, Row, TokenKind};
+use zephyrfs_core::row::{Announcement, NamedRow, Row, TokenKind};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_proto::following::BackupLabel;
 
@@ -188,10 +188,8 @@ pub fn inspect(file: &File, name: &str, key: &EncryptionKey) -> Result<Contents,
         }
         if let Row::Node(id, _) = row {
             nodes.insert(id);
-        } else if let Row::Token(_, token) = row
-            && let TokenKind::Replica(announced) = token.kind
-        {
-            replicas.insert(token.name, *announced);
+        } else if let Row::Named(_, NamedRow::Announcement(row)) = row {
+            replicas.insert(row.replica, *row.announcement);
         }
     }
     Ok(Contents {
@@ -206,8 +204,9 @@ pub fn inspect(file: &File, name: &str, key: &EncryptionKey) -> Result<Contents,
 /// Returns true if a change of the row is worth a new backup. The others change even in an idle cluster.
 const fn is_essential(row: &Row) -> bool {
     match row {
-        Row::Token(_, token) => !matches!(token.kind, TokenKind::TicketKey | TokenKind::ExpiringCertificate),
-        row => matches!(row, Row::File(..) | Row::Policy(..)),
+        Row::Named(_, NamedRow::Token(token)) => !matches!(token.kind, TokenKind::TicketKey),
+        Row::Named(_, NamedRow::CertificateWarning(_)) => false,
+        row => matches!(row, Row::File(..) | Row::Policy(..) | Row::Named(..)),
     }
 }
 

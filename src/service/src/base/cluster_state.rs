@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
-use zephyrfs_core::command::{ChangeToken, TokenChange, UpdateCluster};
+use zephyrfs_core::command::{ChangeNamedRow, NamedChange, UpdateCluster};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::node_backups::Schedule;
 use zephyrfs_core::repair::{CodingRules, RepairPolicy};
-use zephyrfs_core::row::{ClusterRow, DataSettings, TokenRow};
+use zephyrfs_core::row::{ClusterRow, DataSettings, RecoveryRow};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_runtime::clock;
@@ -182,18 +182,18 @@ impl Base {
     /// Returns true if the state was recovered from a node, and no operator has decided about deletions since.
     pub(crate) async fn has_recovery_mark(&self) -> Result<bool, ServiceError> {
         let reads = ReadSet {
-            tokens: vec![TokenRow::RECOVERY.to_owned()],
+            named: vec![RecoveryRow::ID.to_owned()],
             ..ReadSet::default()
         };
         let view = self.view("the mark of a recovery", reads, local(), None).await?;
-        Ok(!view.value.tokens.is_empty())
+        Ok(!view.value.named.is_empty())
     }
 
-    /// Deletes a row among the tokens that replicas keep for themselves, unless it is gone already.
-    pub(crate) async fn delete_note(&self, id: String) -> Result<(), ServiceError> {
-        let command = Command::ChangeToken(ChangeToken {
-            token: id,
-            change: TokenChange::Revoke,
+    /// Deletes a named row, unless it is gone already.
+    pub(crate) async fn delete_named_row(&self, id: String) -> Result<(), ServiceError> {
+        let command = Command::ChangeNamedRow(ChangeNamedRow {
+            id,
+            change: NamedChange::Revoke,
         });
         match self.propose_internal(command).await {
             Ok(_) | Err(ServiceError::Rejected { .. }) => Ok(()),

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use zephyrfs_core::command::PAGE;
 use zephyrfs_core::engine::{ChunkScan, EngineError, Freshness, Page, ScanCursor, TaskKey};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId, Stage};
-use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, NamedRow, TaskRow};
 use zephyrfs_core::units::Timestamp;
 
 use super::Base;
@@ -151,8 +151,10 @@ impl Base {
         })
     }
 
-    pub(crate) fn scan_tokens(&self) -> Rows<'_, String, TokenRow> {
-        self.scan("the tokens", None, |after| self.engine.tokens(after, PAGE))
+    pub(crate) fn scan_named_rows(&self) -> Rows<'_, String, NamedRow> {
+        self.scan("the tokens and links", None, |after| {
+            self.engine.named_rows(after, PAGE)
+        })
     }
 
     /// Scans idempotency keys with the times at which they expire.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use zephyrfs_core::command::{PAGE, ReviewDisks, UpdateCluster};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence, TokenRow};
+use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence, RecoveryRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Command, Usage};
 
@@ -197,7 +197,7 @@ impl Copies {
         };
         if status.is_on_hold {
             // First, so that a repeated request still finds the hold.
-            self.base.delete_note(TokenRow::RECOVERY.to_owned()).await?;
+            self.base.delete_named_row(RecoveryRow::ID.to_owned()).await?;
             message += "; trimming, expiry and garbage collection resume";
         }
         let command = Command::UpdateCluster(update);

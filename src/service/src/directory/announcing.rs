@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use zephyrfs_core::Command;
-use zephyrfs_core::command::{ChangeToken, TokenChange};
+use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::directory::{Directory, host_of};
 use zephyrfs_core::engine::EngineStatus;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Announcement, TokenKind};
+use zephyrfs_core::row::{Announcement, NamedRow, NewRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_tls::Certificates;
 use zephyrfs_tls::succession::{MAX_CERTIFICATES, has_successor, key_id};
@@ -18,7 +18,7 @@ use crate::access::Admission;
 use crate::backups::RecoveredBackup;
 use crate::base::ServiceError;
 
-/// Start of the ids of announcements among the tokens.
+/// Start of the ids of announcements among the named rows.
 const PREFIX: &str = "replica-";
 /// The mark of a recovery and the announcements follow this id.
 const FIRST_ID: &str = "r";
@@ -141,23 +141,20 @@ impl DirectoryKeeper {
 
     async fn read_notes(&self) -> Result<Notes, ServiceError> {
         let mut notes = Notes::default();
-        let mut scan = self.base.scan_tokens().after(FIRST_ID.to_owned());
+        let mut scan = self.base.scan_named_rows().after(FIRST_ID.to_owned());
         while let Some(page) = scan.next_page().await? {
             for (_, row) in page {
-                match row.kind {
-                    TokenKind::Recovery {
-                        later_nodes,
-                        lost_cluster,
-                    } => {
-                        notes.later_nodes = later_nodes;
+                match row {
+                    NamedRow::Recovery(recovery) => {
+                        notes.later_nodes = recovery.later_nodes;
                         notes.recovered_from = Some(RecoveredBackup {
-                            cluster: lost_cluster,
-                            created_at: row.created_at,
+                            cluster: recovery.lost_cluster,
+                            created_at: recovery.backup_at,
                         });
                     }
-                    TokenKind::Replica(announcement) => {
-                        notes.written_at.insert(row.name.clone(), row.created_at);
-                        notes.announced.insert(row.name, *announcement);
+                    NamedRow::Announcement(row) => {
+                        notes.written_at.insert(row.replica.clone(), row.created_at);
+                        notes.announced.insert(row.replica, *row.announcement);
                     }
                     // Only revoked certificates follow.
                     _ => return Ok(notes),
@@ -183,9 +180,9 @@ impl DirectoryKeeper {
         if stored == Some(&announcement) {
             return Ok(());
         }
-        let command = Command::ChangeToken(ChangeToken {
-            token: format!("{PREFIX}{name}"),
-            change: TokenChange::note(name, TokenKind::Replica(Box::new(announcement)), None),
+        let command = Command::ChangeNamedRow(ChangeNamedRow {
+            id: format!("{PREFIX}{name}"),
+            change: NamedChange::Create(NewRow::announcement(name, announcement)),
         });
         self.base.propose_internal(command).await.map(drop)
     }
@@ -193,7 +190,7 @@ impl DirectoryKeeper {
     async fn forget_former_members(&self, notes: &Notes, status: &EngineStatus) -> Result<(), ServiceError> {
         for (name, written_at) in &notes.written_at {
             if !is_member(status, name) && self.base.now().since(*written_at) > MIN_LIFETIME {
-                self.base.delete_note(format!("{PREFIX}{name}")).await?;
+                self.base.delete_named_row(format!("{PREFIX}{name}")).await?;
             }
         }
         Ok(())

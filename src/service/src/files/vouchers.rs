@@ -4,7 +4,8 @@ use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::{ReportOrder, VouchedCopy};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_tls::{SignedVoucher, VOUCHER_KEY_CAPABILITY, Voucher};
+use zephyrfs_proto::capability;
+use zephyrfs_tls::{SignedVoucher, Voucher};
 
 use super::Files;
 use crate::base::validate::at_most;
@@ -39,7 +40,7 @@ impl Files {
             let nodes = view.await?.value.nodes;
             signed.retain(|signed| {
                 nodes.get(&node_of(signed)).is_some_and(|row| {
-                    let key = row.capabilities.get(VOUCHER_KEY_CAPABILITY);
+                    let key = row.capabilities.get(capability::VOUCHER_KEY);
                     row.incarnation() == signed.voucher.incarnation.to_string()
                         && key.is_some_and(|key| signed.is_signed_by(key))
                 })

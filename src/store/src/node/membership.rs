@@ -20,7 +20,7 @@ use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA, SEEN_IP
 use zephyrfs_proto::task::Task;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::panics::{blocking, supervise};
-use zephyrfs_tls::{VOUCHER_KEY_CAPABILITY, Voucher};
+use zephyrfs_tls::Voucher;
 
 use super::system::{cpu_usage, memory_usage};
 use super::tasks::Tasks;
@@ -279,7 +279,7 @@ impl Member {
                 .map(|fault| (capability::DISK_FAULT.to_owned(), fault.as_str().to_owned())),
         );
         if let Some(key) = &node.voucher_key {
-            capabilities.insert(VOUCHER_KEY_CAPABILITY.to_owned(), Voucher::capability_of(key));
+            capabilities.insert(capability::VOUCHER_KEY.to_owned(), Voucher::capability_of(key));
         }
         capabilities.extend(registration.connectivity_capabilities(offer.allowance));
         if !cluster_id.is_empty() {

@@ -3,8 +3,8 @@
 use axum::http::Uri;
 use tokio::sync::watch;
 use zephyrfs_agent::{Links, SharedLinks};
+use zephyrfs_proto::capability;
 use zephyrfs_server::CertificateReloader;
-use zephyrfs_tls::joined::EXPIRY_CAPABILITY;
 use zephyrfs_tls::{Certificates, Credentials};
 
 use crate::USER_AGENT;
@@ -56,12 +56,12 @@ impl Renewal {
     fn report_expiry(&self) {
         let warning = self.certificates.expiry().warning();
         self.profile.send_modify(|Profile { capabilities, .. }| {
-            let known = capabilities.remove(EXPIRY_CAPABILITY);
+            let known = capabilities.remove(capability::CERTIFICATE_EXPIRY);
             if warning.is_some() && warning != known {
                 tracing::warn!(warning, "A certificate expires soon, or has expired");
             }
             if let Some(warning) = warning {
-                capabilities.insert(EXPIRY_CAPABILITY.to_owned(), warning);
+                capabilities.insert(capability::CERTIFICATE_EXPIRY.to_owned(), warning);
             }
         });
     }

@@ -5,9 +5,7 @@ use std::net::SocketAddr;
 
 use zephyrfs_proto::capability;
 use zephyrfs_server::http::ServerOptions;
-use zephyrfs_tls::{
-    Acceptor, Certificates, Port, TICKET_SIZES_CAPABILITY, TICKET_TREES_CAPABILITY, TICKETS_CAPABILITY,
-};
+use zephyrfs_tls::{Acceptor, Certificates, Port};
 
 use crate::args::Args;
 use crate::{Limits, Settings};
@@ -82,9 +80,9 @@ fn capabilities(args: &Args) -> HashMap<String, String> {
         (capability::HOST, Some(host)),
         (capability::CHUNKS_HTTP, Some("1".to_owned())),
         (capability::FOLLOWS, Some("1".to_owned())),
-        (TICKETS_CAPABILITY, Some("1".to_owned())),
-        (TICKET_SIZES_CAPABILITY, Some("1".to_owned())),
-        (TICKET_TREES_CAPABILITY, Some("1".to_owned())),
+        (capability::TICKETS, Some("1".to_owned())),
+        (capability::TICKET_SIZES, Some("1".to_owned())),
+        (capability::TICKET_TREES, Some("1".to_owned())),
     ];
     let named = domains
         .into_iter()

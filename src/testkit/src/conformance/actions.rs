@@ -7,11 +7,11 @@ use proptest::prelude::{Just, Strategy, any};
 use proptest::prop_oneof;
 use proptest::sample::select;
 use zephyrfs_core::command::{
-    AssignReplicas, Author, BeginUpload, ChangePolicy, ChangeToken, ChunkPlan, Command, ConnectivityReport,
-    CopyPlan, DeleteFile, DeleteFileIf, FinishDrains, Heartbeat, HeldChunk, LocationChange, NodeStateChange,
-    RecordConnectivity, RecordHeartbeats, RecordInventory, RegisterFile, RegisterNode, Repeat, ReportOrder,
-    ReviewDisks, SetNodeState, TokenChange, UnregisterNode, UpdateChunkLocations, UpdateCluster,
-    WriteOffNodes,
+    AssignReplicas, Author, BeginUpload, ChangeNamedRow, ChangePolicy, ChunkPlan, Command,
+    ConnectivityReport, CopyPlan, DeleteFile, DeleteFileIf, FinishDrains, Heartbeat, HeldChunk,
+    LocationChange, NamedChange, NodeStateChange, RecordConnectivity, RecordHeartbeats, RecordInventory,
+    RegisterFile, RegisterNode, Repeat, ReportOrder, ReviewDisks, SetNodeState, UnregisterNode,
+    UpdateChunkLocations, UpdateCluster, WriteOffNodes,
 };
 use zephyrfs_core::envelope::Idempotency;
 use zephyrfs_core::id::{FileId, NodeId, Stage};
@@ -21,7 +21,7 @@ use zephyrfs_core::row::capability::{
 };
 use zephyrfs_core::row::{
     AfterDrain, Allowance, Attributes, Connectivity, DataSettings, DiskFault, FileKind, Fingerprint, Form,
-    Metadata, NodeStats, Shard, TaskReason, TokenKind,
+    Metadata, NewRow, NodeStats, Shard, TaskReason, TokenDraft, TokenKind,
 };
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 
@@ -411,23 +411,25 @@ fn record_connectivity() -> impl Strategy<Value = Action> {
 }
 
 fn change_token() -> impl Strategy<Value = Action> {
-    let create = (option::of(node()), option::of(span())).prop_map(|(node, valid_for)| TokenChange::Create {
-        name: "name".to_owned(),
-        role: "node".to_owned(),
-        digest: Fingerprint::from_bytes([5; 32]),
-        prefixes: valid_for.iter().map(|_| "photos/".to_owned()).collect(),
-        kind: TokenKind::Token,
-        valid_for,
-        node,
+    let create = (option::of(node()), option::of(span())).prop_map(|(node, valid_for)| {
+        NamedChange::Create(NewRow::from(TokenDraft {
+            name: "name".to_owned(),
+            role: "node".to_owned(),
+            digest: Fingerprint::from_bytes([5; 32]),
+            prefixes: valid_for.iter().map(|_| "photos/".to_owned()).collect(),
+            kind: TokenKind::Token,
+            valid_for,
+            node,
+        }))
     });
     let change = prop_oneof![
         2 => create,
-        1 => Just(TokenChange::Revoke),
-        2 => node().prop_map(|node| TokenChange::Assign { node }),
+        1 => Just(NamedChange::Revoke),
+        2 => node().prop_map(|node| NamedChange::Assign { node }),
     ];
     // Idempotency keys have the same form.
     (key(), change)
-        .prop_map(|(token, change)| Action::Command(Command::ChangeToken(ChangeToken { token, change })))
+        .prop_map(|(id, change)| Action::Command(Command::ChangeNamedRow(ChangeNamedRow { id, change })))
 }
 
 /// Restoration of an older state, and its end.

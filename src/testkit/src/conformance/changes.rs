@@ -79,7 +79,7 @@ fn key(row: &Row) -> (u8, String, String) {
         | Row::Sharer(..)
         | Row::Release(..)
         | Row::Request(..)
-        | Row::Token(..)
+        | Row::Named(..)
         | Row::Policy(..) => (0, String::new(), String::new()),
     }
 }

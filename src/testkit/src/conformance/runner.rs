@@ -262,7 +262,7 @@ fn check_one_mutation_per_row(mutations: &[Mutation]) -> Result<(), String> {
             Mutation::PutTask(node, chunk, _) | Mutation::DeleteTask(node, chunk) => {
                 ("task", node.to_string(), chunk.to_string())
             }
-            Mutation::PutToken(id, _) | Mutation::DeleteToken(id) => ("token", id.clone(), String::new()),
+            Mutation::PutNamed(id, _) | Mutation::DeleteNamed(id) => ("token", id.clone(), String::new()),
             Mutation::PutPolicy(prefix, _) | Mutation::DeletePolicy(prefix) => {
                 ("policy", prefix.clone(), String::new())
             }

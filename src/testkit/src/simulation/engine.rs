@@ -17,7 +17,7 @@ use zephyrfs_core::engine::{
 use zephyrfs_core::event::EventGroup;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::model::Model;
-use zephyrfs_core::row::{ChunkRow, FileRow, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, NamedRow, TaskRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{ClusterClock, EncodedRows, Engine, Envelope, Proposal, ReadSet, Response, Totals, View};
 
@@ -249,13 +249,13 @@ impl Engine for MemoryEngine {
         ))
     }
 
-    async fn tokens(
+    async fn named_rows(
         &self,
         after: Option<String>,
         limit: usize,
-    ) -> Result<Page<String, TokenRow>, EngineError> {
+    ) -> Result<Page<String, NamedRow>, EngineError> {
         Ok(self
-            .read(|model| page(rows_after(model.tokens(), after), limit))
+            .read(|model| page(rows_after(model.named_rows(), after), limit))
             .value)
     }
 

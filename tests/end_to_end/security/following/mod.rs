@@ -4,3 +4,4 @@ mod changes;
 mod life;
 mod recovery;
 mod site;
+mod upgrade;

@@ -1,7 +1,7 @@
 //! A secure cluster whose replicas come and go. Host N has the address 127.0.0.N.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::future::join_all;
@@ -16,6 +16,8 @@ pub(super) struct Site {
     pub(super) database: Option<String>,
     /// Further settings of the replicas.
     pub(super) settings: Vec<&'static str>,
+    /// The coordinator of a release, for the replicas that start next.
+    pub(super) program: Option<PathBuf>,
     pub(super) port: u16,
     _ports: ReservedPorts,
 }
@@ -29,6 +31,7 @@ impl Site {
             shell: Shell::new(),
             database: None,
             settings: vec!["coordinator.heartbeat_interval=500ms", "backup.node_interval=2s"],
+            program: None,
             port,
             _ports: ports,
         }
@@ -37,9 +40,14 @@ impl Site {
     /// Creates a cluster, and starts its only replica on host 1.
     pub(super) async fn init(&mut self) {
         let engine = if self.database.is_some() { "--postgres" } else { "" };
+        let program = self
+            .program
+            .as_deref()
+            .unwrap_or(Path::new("coordinator"))
+            .display();
         self.shell
             .ask(&format!(
-                "coordinator cluster init {} {engine}",
+                "'{program}' cluster init {} {engine}",
                 self.addresses(&[1])
             ))
             .await;
@@ -76,7 +84,13 @@ impl Site {
             let arguments: Vec<_> = listening.iter().chain(&settings).map(String::as_str).collect();
             (
                 host,
-                TestNode::start_in(&self.shell.path("machines").join(name), &environment, &arguments).await,
+                TestNode::start_program_in(
+                    self.program.as_deref(),
+                    &self.shell.path("machines").join(name),
+                    &environment,
+                    &arguments,
+                )
+                .await,
             )
         };
         let started = join_all(hosts.iter().map(start)).await;

@@ -49,8 +49,8 @@ impl Difference {
             Row::Node(id, _) => {
                 self.nodes.insert(id.clone());
             }
-            Row::Token(id, token) => {
-                self.tokens.insert(id.clone(), token.name.clone());
+            Row::Named(id, row) => {
+                self.tokens.insert(id.clone(), row.label().to_owned());
             }
             _ => {}
         }
@@ -68,8 +68,8 @@ impl Difference {
                 self.policies.entry(prefix.clone()).or_default()[1] = policy.settings
             }
             Row::Node(id, _) if !self.nodes.remove(id) => self.new_nodes.add(id.as_str()),
-            Row::Token(id, token) if self.tokens.remove(id).is_none() => {
-                self.new_tokens.add(&token.name);
+            Row::Named(id, row) if self.tokens.remove(id).is_none() => {
+                self.new_tokens.add(row.label());
             }
             _ => {}
         }

@@ -15,7 +15,7 @@ use zephyrfs_client::read_key;
 use zephyrfs_core::directory::host_of;
 use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Fingerprint, TokenKind, TokenRow};
+use zephyrfs_core::row::{NamedRow, RecoveryRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_service::backups::CallingNode;
 use zephyrfs_service::backups::sealed::{self, Contents, Header};
@@ -176,7 +176,8 @@ impl RecoverCommand {
             .collect();
         let report = report(&contents, &nodes, &later_nodes, config);
         let (_, dump) = sealed::open(&file, &name, &key).map_err(local)?;
-        let source = Source::new(dump, 0).with_token(TokenRow::RECOVERY, mark(&contents.header, later_nodes));
+        let source =
+            Source::new(dump, 0).with_named_row(RecoveryRow::ID, mark(&contents.header, later_nodes));
         import_rows(config, source, output).await?;
         output.text(&report)
     }
@@ -223,21 +224,12 @@ fn refuse_existing_data(database: &Path) -> Result<(), CliError> {
 }
 
 /// Returns the row that puts the deletions of the recovered cluster on hold.
-fn mark(backup: &Header, later_nodes: Vec<NodeId>) -> TokenRow {
-    TokenRow {
-        name: TokenRow::RECOVERY.to_owned(),
-        role: String::new(),
-        digest: Fingerprint::from_bytes([0; 32]),
-        created_at: backup.created_at,
-        expires_at: None,
-        node: None,
-        prefixes: Vec::new(),
-        kind: TokenKind::Recovery {
-            later_nodes,
-            lost_cluster: sealed::short_digest(&backup.cluster_id),
-        },
-        assigned_at: None,
-    }
+fn mark(backup: &Header, later_nodes: Vec<NodeId>) -> NamedRow {
+    NamedRow::Recovery(RecoveryRow {
+        later_nodes,
+        lost_cluster: sealed::short_digest(&backup.cluster_id),
+        backup_at: backup.created_at,
+    })
 }
 
 fn report(

@@ -11,7 +11,7 @@ use zephyrfs_cli::display::escaped;
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
 use zephyrfs_core::Dumper;
-use zephyrfs_core::row::{Row, TokenRow};
+use zephyrfs_core::row::{NamedRow, Row};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_postgres::{Access, ExchangeError, Import, PreviousValue};
 use zephyrfs_raft::{Files, Importer};
@@ -158,11 +158,11 @@ pub(crate) struct Source {
     bar: ProgressBar,
 }
 
-/// A token that is imported after all rows, in place of any with its id.
+/// A named row that is imported after all rows, in place of any with its id.
 struct Amendment {
     id: String,
     /// `None` once it was passed on.
-    row: Option<TokenRow>,
+    row: Option<NamedRow>,
     /// The rows that were passed on. Their digest differs from that of the dump.
     passed: Dumper,
     end: Option<DumpSummary>,
@@ -181,8 +181,8 @@ impl Source {
         }
     }
 
-    /// Adds a row among the tokens, so that it becomes durable together with the others.
-    pub(crate) fn with_token(self, id: &str, row: TokenRow) -> Self {
+    /// Adds a named row, so that it becomes durable together with the others.
+    pub(crate) fn with_named_row(self, id: &str, row: NamedRow) -> Self {
         let amendment = Amendment {
             id: id.to_owned(),
             row: Some(row),
@@ -209,10 +209,10 @@ impl Source {
                         ..end
                     }));
                 };
-                break Row::Token(amendment.id.clone(), row);
+                break Row::Named(amendment.id.clone(), row);
             }
             match self.read()? {
-                DumpEntry::Row(Row::Token(id, _)) if id == amendment.id => {}
+                DumpEntry::Row(Row::Named(id, _)) if id == amendment.id => {}
                 DumpEntry::Row(row) => break row,
                 DumpEntry::End(end) => amendment.end = Some(end),
             }

@@ -16,7 +16,7 @@ use zephyrfs_core::engine::{
 use zephyrfs_core::event::{Change, ClusterChanged, EventGroup};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId};
 use zephyrfs_core::model::Model;
-use zephyrfs_core::row::{ChunkRow, FileRow, HeartbeatRow, Row, TaskRow, TokenRow};
+use zephyrfs_core::row::{ChunkRow, FileRow, HeartbeatRow, NamedRow, Row, TaskRow};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{EncodedRows, Engine, Envelope, Proposal, ReadSet, Response, Totals, View};
 
@@ -335,7 +335,7 @@ impl Engine for ScriptedEngine {
         Ok(Page { items, next })
     }
 
-    async fn tokens(&self, _: Option<String>, _: usize) -> Result<Page<String, TokenRow>, EngineError> {
+    async fn named_rows(&self, _: Option<String>, _: usize) -> Result<Page<String, NamedRow>, EngineError> {
         let (items, next) = (Vec::new(), None);
         Ok(Page { items, next })
     }

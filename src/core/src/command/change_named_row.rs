@@ -1,4 +1,4 @@
-//! Creates, revokes and assigns tokens.
+//! Creates, changes and deletes named rows, such as tokens and links.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,42 +8,25 @@ use crate::id::NodeId;
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::row::capability::REGION;
-use crate::row::{Fingerprint, LinkOperation, TokenKind, TokenRow};
-use crate::units::{ByteSize, Millis};
+use crate::row::{Fingerprint, LinkOperation, NamedRow, NewRow, TokenKind, TokenRow};
+use crate::units::ByteSize;
 use crate::view::{ReadSet, View};
 
-/// A change of one token.
+/// A change of one named row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ChangeToken {
-    /// Id of the token, its public part.
-    pub token: String,
+pub struct ChangeNamedRow {
+    /// Id of the row. That of a token is its public part.
+    pub id: String,
     /// The change.
-    pub change: TokenChange,
+    pub change: NamedChange,
 }
 
-/// What happens to a token.
+/// What happens to a named row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TokenChange {
-    /// Creates the token.
-    Create {
-        /// Name of the client.
-        name: String,
-        /// Role of the client.
-        role: String,
-        /// Digest of the secret part.
-        digest: Fingerprint,
-        /// Time until it expires; `None` if it never does.
-        valid_for: Option<Millis>,
-        /// Storage node that the token belongs to.
-        node: Option<NodeId>,
-        /// As in [`TokenRow`].
-        #[serde(default, rename = "prefixes@11")]
-        prefixes: Vec<String>,
-        /// As in [`TokenRow`].
-        #[serde(default, rename = "kind@11")]
-        kind: TokenKind,
-    },
-    /// Deletes the token.
+pub enum NamedChange {
+    /// Creates or replaces the row.
+    Create(NewRow),
+    /// Deletes the row.
     Revoke,
     /// Assigns a token that has no storage node yet to a new one.
     Assign {
@@ -70,34 +53,19 @@ pub enum TokenChange {
     },
 }
 
-impl TokenChange {
-    /// Creates a row that replicas keep for themselves. It has neither a secret nor a role.
-    pub const fn note(name: String, kind: TokenKind, valid_for: Option<Millis>) -> Self {
-        Self::Create {
-            name,
-            role: String::new(),
-            digest: Fingerprint::from_bytes([0; 32]),
-            valid_for,
-            node: None,
-            prefixes: Vec::new(),
-            kind,
-        }
-    }
-}
-
-impl ChangeToken {
+impl ChangeNamedRow {
     pub(super) fn reads(&self) -> ReadSet {
-        let mut tokens = vec![self.token.clone()];
+        let mut named = vec![self.id.clone()];
         let node = match &self.change {
-            TokenChange::Join { invitation, node, .. } => {
-                tokens.push(invitation.clone());
+            NamedChange::Join { invitation, node, .. } => {
+                named.push(invitation.clone());
                 Some(node.clone())
             }
-            TokenChange::Assign { node } => Some(node.clone()),
-            TokenChange::Create { .. } | TokenChange::Revoke | TokenChange::CountDrop { .. } => None,
+            NamedChange::Assign { node } => Some(node.clone()),
+            NamedChange::Create(_) | NamedChange::Revoke | NamedChange::CountDrop { .. } => None,
         };
         ReadSet {
-            tokens,
+            named,
             nodes: node.into_iter().collect(),
             ..ReadSet::default()
         }
@@ -116,13 +84,13 @@ impl ChangeToken {
                 reason: reason.to_owned(),
             })
         };
-        let known = view.tokens.get(&self.token);
+        let known = view.token(&self.id);
         let Some(
             invitation @ TokenRow {
                 kind: TokenKind::Invitation { uses, zone, away_for },
                 ..
             },
-        ) = view.tokens.get(id).filter(|row| !row.is_expired(context.now))
+        ) = view.token(id).filter(|row| !row.is_expired(context.now))
         else {
             return refuse("the invitation has expired or was revoked; ask for a new one");
         };
@@ -175,56 +143,37 @@ impl ChangeToken {
         };
         Ok(Effects {
             mutations: vec![
-                Mutation::PutToken(self.token.clone(), token),
-                Mutation::PutToken(id.to_owned(), rest),
+                Mutation::PutNamed(self.id.clone(), NamedRow::Token(token)),
+                Mutation::PutNamed(id.to_owned(), NamedRow::Token(rest)),
             ],
             response: Response::TokenChanged,
         })
     }
 
     pub(super) fn decide(&self, view: &View, context: &Context) -> Result<Effects, Rejection> {
-        let known = view.tokens.get(&self.token);
+        let known = view.named.get(&self.id);
         let unknown = || Rejection::TokenNotFound {
-            token: self.token.clone(),
+            token: self.id.clone(),
         };
         let mutation = match &self.change {
-            TokenChange::Create {
-                name,
-                role,
-                digest,
-                valid_for,
-                node,
-                prefixes,
-                kind,
-            } => Mutation::PutToken(
-                self.token.clone(),
-                TokenRow {
-                    name: name.clone(),
-                    role: role.clone(),
-                    digest: *digest,
-                    created_at: context.now,
-                    expires_at: valid_for.map(|valid_for| context.now.plus(valid_for)),
-                    node: node.clone(),
-                    prefixes: prefixes.clone(),
-                    kind: kind.clone(),
-                    assigned_at: None,
-                },
-            ),
-            TokenChange::Join {
+            NamedChange::Create(new) => {
+                Mutation::PutNamed(self.id.clone(), new.clone().created_at(context.now))
+            }
+            NamedChange::Join {
                 invitation,
                 node,
                 digest,
             } => return self.join(invitation, (node, *digest), view, context),
-            TokenChange::Revoke => {
+            NamedChange::Revoke => {
                 known.ok_or_else(unknown)?;
-                Mutation::DeleteToken(self.token.clone())
+                Mutation::DeleteNamed(self.id.clone())
             }
-            TokenChange::CountDrop { size, is_given_up } => {
+            NamedChange::CountDrop { size, is_given_up } => {
                 let mut row = known.ok_or_else(unknown)?.clone();
-                let TokenKind::Link(link) = &mut row.kind else {
+                let NamedRow::Link(stored) = &mut row else {
                     return Err(unknown());
                 };
-                let LinkOperation::Drop(room) = &mut link.operation else {
+                let LinkOperation::Drop(room) = &mut stored.link.operation else {
                     return Err(unknown());
                 };
                 *room = if *is_given_up {
@@ -232,17 +181,17 @@ impl ChangeToken {
                 } else {
                     room.with_file(*size).ok_or(Rejection::LinkFull)?
                 };
-                Mutation::PutToken(self.token.clone(), row)
+                Mutation::PutNamed(self.id.clone(), row)
             }
-            TokenChange::Assign { node } => {
-                let known = known.ok_or_else(unknown)?;
+            NamedChange::Assign { node } => {
+                let known = view.token(&self.id).ok_or_else(unknown)?;
                 if known.node.as_ref() == Some(node) {
                     return Ok(Effects::answer(Response::TokenChanged));
                 }
                 // The id of another node must not change hands.
                 if known.node.is_some() || view.nodes.contains_key(node) {
                     return Err(Rejection::TokenNotForNode {
-                        token: self.token.clone(),
+                        token: self.id.clone(),
                         node: node.clone(),
                     });
                 }
@@ -251,7 +200,7 @@ impl ChangeToken {
                     assigned_at: context.records_provenance().then_some(context.now),
                     ..known.clone()
                 };
-                Mutation::PutToken(self.token.clone(), assigned)
+                Mutation::PutNamed(self.id.clone(), NamedRow::Token(assigned))
             }
         };
         Ok(Effects {
@@ -263,29 +212,29 @@ impl ChangeToken {
 
 #[cfg(test)]
 mod tests {
-    use super::{ChangeToken, TokenChange};
+    use super::{ChangeNamedRow, NamedChange};
     use crate::command::Command;
     use crate::rejection::Rejection;
     use crate::response::Response;
-    use crate::row::{Fingerprint, Row, TokenKind, TokenRow};
+    use crate::row::{Fingerprint, NamedRow, NewRow, Row, TokenDraft, TokenKind, TokenRow};
     use crate::testing::World;
     use crate::units::Millis;
 
-    fn change(world: &mut World, change: TokenChange) -> Result<Response, Rejection> {
-        let token = "t".to_owned();
-        world.apply(Command::ChangeToken(ChangeToken { token, change }))
+    fn change(world: &mut World, change: NamedChange) -> Result<Response, Rejection> {
+        let id = "t".to_owned();
+        world.apply(Command::ChangeNamedRow(ChangeNamedRow { id, change }))
     }
 
     fn token(world: &World) -> Option<TokenRow> {
         let mut rows = world.model().rows().into_iter();
         rows.find_map(|row| match row {
-            Row::Token(_, row) => Some(row),
+            Row::Named(_, NamedRow::Token(row)) => Some(row),
             _ => None,
         })
     }
 
-    fn create(node: Option<&str>) -> TokenChange {
-        TokenChange::Create {
+    fn create(node: Option<&str>) -> NamedChange {
+        NamedChange::Create(NewRow::from(TokenDraft {
             name: "new nodes".to_owned(),
             role: "node".to_owned(),
             digest: Fingerprint::from_bytes([7; 32]),
@@ -293,7 +242,7 @@ mod tests {
             node: node.map(Into::into),
             prefixes: Vec::new(),
             kind: TokenKind::Token,
-        }
+        }))
     }
 
     #[test]
@@ -302,14 +251,14 @@ mod tests {
         let unknown = Rejection::TokenNotFound {
             token: "t".to_owned(),
         };
-        assert_eq!(change(&mut world, TokenChange::Revoke), Err(unknown));
+        assert_eq!(change(&mut world, NamedChange::Revoke), Err(unknown));
         change(&mut world, create(None)).unwrap();
         let created = token(&world).unwrap();
         assert_eq!(
             created.expires_at,
             Some(created.created_at.plus(Millis::new(100)))
         );
-        change(&mut world, TokenChange::Revoke).unwrap();
+        change(&mut world, NamedChange::Revoke).unwrap();
         assert_eq!(token(&world), None);
     }
 
@@ -317,7 +266,7 @@ mod tests {
     fn token_admits_one_new_node() {
         let mut world = World::with_nodes(["old"]);
         change(&mut world, create(None)).unwrap();
-        let assign = |node: &str| TokenChange::Assign { node: node.into() };
+        let assign = |node: &str| NamedChange::Assign { node: node.into() };
         let refused = |node: &str| Rejection::TokenNotForNode {
             token: "t".to_owned(),
             node: node.into(),
