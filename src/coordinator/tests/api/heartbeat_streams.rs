@@ -510,7 +510,8 @@ async fn single_and_streamed_heartbeats_change_the_allowance() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_allowance_is_left_to_a_registration_at_data_version_16() {
-    let replica = Replica::start_with(|setup| setup.version = Version(16)).await;
+    let replica = Replica::scripted().await;
+    replica.configure(|script| script.version = Version(16));
     replica.register_nodes(&["a"]).await;
     let single = beat_with("a", Allowance::Exhausted, "");
     let response = replica.grpc().node_heartbeat(single).await.unwrap().into_inner();

@@ -70,7 +70,7 @@ impl Nodes {
 
     /// Returns true if heartbeats can change the connectivity of nodes. Replicas of 0.19 could not apply that.
     pub fn records_connectivity(&self) -> bool {
-        self.base.engine.status().version.current >= Version::CONNECTIVITY
+        self.base.has_version(Version::CONNECTIVITY)
     }
 
     fn sender_of(&self, report: &mut wire::NodeHeartbeatRequest) -> Result<NodeId, ServiceError> {
