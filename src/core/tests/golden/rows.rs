@@ -1,9 +1,10 @@
 //! Encodings of stored rows and dumps.
+//!
+//! The golden files have the released names, so renamed types and variants are imported under those.
 
 use zephyrfs_core::id::Stage;
-// The golden file has the name from the release.
 use zephyrfs_core::row::Row::Named as Token;
-use zephyrfs_core::row::stored::StoredDisk;
+use zephyrfs_core::row::stored::StoredDisk as DiskState;
 use zephyrfs_core::row::{
     AfterDrain, Announcement, AnnouncementRow, AppliedPolicies, Attributes, Cause, CertificateWarningRow,
     ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState, Fate, FileKind, FileRow, Fingerprint, Form,
@@ -196,28 +197,28 @@ golden!(named_rows, "named_row", NamedRow {
     NamedRow::Recovery(_) => NamedRow::Recovery(RecoveryRow { later_nodes: Vec::new(), lost_cluster: 7, backup_at: time(1) }),
 });
 
-golden!(disk_states, "disk_state", StoredDisk {
-    StoredDisk { .. } => StoredDisk {
+golden!(disk_states, "disk_state", DiskState {
+    DiskState { .. } => DiskState {
         last_removal: 300,
         listed_at: time(1),
         needs_inventory: true,
         foreign_since: Some(time(2)),
         reach: Reach { failures: 3, failed_at: time(3), witness: 4, shares_address: true, unreachable_since: Some(time(5)), ..Reach::default() },
-        ..StoredDisk::default()
+        ..DiskState::default()
     },
 });
 
-golden!(complaints, "complaint", StoredDisk {
-    StoredDisk { .. } => StoredDisk {
+golden!(complaints, "complaint", DiskState {
+    DiskState { .. } => DiskState {
         reach: Reach { reader: Some(1), is_contested: true, fails_self_test: true, ..Reach::default() }.accused(2, Cause::Timeout, None, time(3)),
         replaced_at: Some(time(4)),
         was_decommissioned: true,
-        ..StoredDisk::default()
+        ..DiskState::default()
     },
 });
 
-golden!(terms, "terms", StoredDisk {
-    StoredDisk { .. } => StoredDisk {
+golden!(terms, "terms", DiskState {
+    DiskState { .. } => DiskState {
         terms: zephyrfs_core::row::Terms {
             away_for: Some(zephyrfs_core::units::Millis::new(1)),
             upload_rate: Some(2),
@@ -226,7 +227,7 @@ golden!(terms, "terms", StoredDisk {
             is_own_request: true,
             long_absences: 5,
         },
-        ..StoredDisk::default()
+        ..DiskState::default()
     },
 });
 
@@ -234,8 +235,8 @@ golden!(sightings, "sighting", Reach {
     Reach { .. } => Reach { sightings: [Some(Sighting { witness: 2, is_outside: true }); 8], is_confined: true, ..Reach::default() },
 });
 
-golden!(earlier_losses, "earlier_loss", StoredDisk {
-    StoredDisk { .. } => StoredDisk { earlier_loss: Some(time(1)), ..StoredDisk::default() },
+golden!(earlier_losses, "earlier_loss", DiskState {
+    DiskState { .. } => DiskState { earlier_loss: Some(time(1)), ..DiskState::default() },
 });
 
 golden!(cluster_rows, "cluster_row", ClusterRow {

@@ -32,6 +32,8 @@ pub(crate) struct Script {
     pub(crate) leader: Option<&'static str>,
     /// Raft term.
     pub(crate) term: u64,
+    /// Data version of the cluster.
+    pub(crate) version: Version,
     /// Address of the leader for clients.
     pub(crate) leader_address: Option<&'static str>,
     /// Reason why this replica is not ready.
@@ -95,6 +97,7 @@ impl ScriptedEngine {
                 not_ready: None,
                 stalled: None,
                 waits_for_leader: false,
+                version: Version::NEWEST,
                 loses_writes: false,
                 scan_hangs: false,
                 registry_version: None,
@@ -424,7 +427,7 @@ impl Engine for ScriptedEngine {
             ],
             not_ready: script.not_ready.map(str::to_owned),
             version: ClusterVersion {
-                current: Version::NEWEST,
+                current: script.version,
                 pending: None,
             },
             ..EngineStatus::default()
