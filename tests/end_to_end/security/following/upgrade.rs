@@ -36,7 +36,9 @@ impl Site {
         ] {
             state[key] = node["capabilities"][key].clone();
         }
-        let is_complete = state.as_object().unwrap().values().all(|value| !value.is_null());
+        // The first report may come before the node has reached a replica.
+        let is_known = |value: &Value| !value.is_null() && value != "";
+        let is_complete = state.as_object().unwrap().values().all(is_known);
         if is_complete {
             Ok(state)
         } else {
