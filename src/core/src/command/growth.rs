@@ -1,7 +1,6 @@
 //! Commands that a replica refuses first when it runs out of disk space or memory.
 
-use super::{Command, TokenChange};
-use crate::row::TokenKind;
+use super::{Command, NamedChange};
 
 impl Command {
     /// Returns true if clients can make the state grow without limit by repeating this command. All other commands delete, repair
@@ -11,13 +10,9 @@ impl Command {
             Self::RegisterFile(_) | Self::BeginUpload(_) | Self::PromoteFile(_) | Self::ComposeFile(_) => {
                 true
             }
-            Self::ChangeToken(command) => matches!(
-                command.change,
-                TokenChange::Create {
-                    kind: TokenKind::Link(_),
-                    ..
-                }
-            ),
+            Self::ChangeNamedRow(command) => {
+                matches!(&command.change, NamedChange::Create(new) if new.is_link())
+            }
             Self::RegisterNode(_)
             | Self::UnregisterNode(_)
             | Self::SetNodeState(_)

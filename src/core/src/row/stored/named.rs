@@ -110,6 +110,11 @@ impl NewRow {
         }
     }
 
+    /// Returns true if the row is a link.
+    pub(crate) const fn is_link(&self) -> bool {
+        matches!(self.kind, StoredKind::Link(_))
+    }
+
     /// Returns the row that is created at `now`.
     pub(crate) fn created_at(self, now: Timestamp) -> NamedRow {
         NamedRow::from(StoredNamedRow {
