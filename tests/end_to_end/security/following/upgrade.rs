@@ -7,7 +7,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_tests::{PostgresServer, TestStore, binary, until_ok};
 
 use super::site::Site;
-use crate::released::complete_releases;
+use crate::released::current_release;
 
 impl Site {
     /// Calls the REST API as the operator.
@@ -85,8 +85,8 @@ impl Site {
 }
 
 async fn assert_state_outlives_the_upgrade(mut site: Site) {
-    let release = complete_releases().pop().unwrap();
-    let old = release.binary("coordinator");
+    let release = current_release();
+    let old = release.program();
     let old_version = Version::NEWEST.0 - 1;
     site.program = Some(old.clone());
     site.init().await;
