@@ -14,6 +14,7 @@ struct Inner<I> {
     last: Option<I>,
     /// Time at which this replica last had a leader, or started.
     last_leader: I,
+    has_had_leader: bool,
     unknown_entry: Option<(String, I)>,
     /// Last error of the requests to the leader, and the time of the first one, while all of them fail.
     unreachable: Option<(String, I)>,
@@ -24,6 +25,7 @@ impl<I: Instant> Default for LeaderContact<I> {
         Self(Mutex::new(Inner {
             last: None,
             last_leader: I::now(),
+            has_had_leader: false,
             unknown_entry: None,
             unreachable: None,
         }))
@@ -38,7 +40,15 @@ impl<I: Instant> LeaderContact<I> {
 
     /// Records that this replica has a leader, or is one.
     pub(super) fn record_leader(&self) {
-        self.inner().last_leader = I::now();
+        let mut inner = self.inner();
+        inner.last_leader = I::now();
+        inner.has_had_leader = true;
+    }
+
+    /// Returns true if this replica has had a leader since its start, but none for this long.
+    pub(super) fn has_lost_leader_for(&self, duration: Duration) -> bool {
+        let inner = self.inner();
+        inner.has_had_leader && inner.last_leader.elapsed() >= duration
     }
 
     /// Returns the time since this replica last had a leader; since its start if it had none.

@@ -20,6 +20,10 @@ const GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// means that the quorum is lost. Many clients give up after five or ten seconds, and would not learn the reason.
 const MAX_LEADER_WAIT: Duration = Duration::from_secs(4);
 
+/// The same once an outage has lasted that long. A load balancer sends requests here until it notices the outage, and their
+/// callers should soon try another replica.
+const MAX_WAIT_IN_OUTAGE: Duration = Duration::from_secs(1);
+
 /// A replica that gets messages from the leader but cannot reach it for this long is not ready, because writes fail there. The
 /// leader answers from memory, so this is a fault of the network or of an address.
 const MAX_UNREACHABLE: Duration = Duration::from_secs(10);
@@ -28,9 +32,14 @@ const MAX_UNREACHABLE: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl<R: AsyncRuntime> RaftEngine<R> {
-    /// [`MAX_LEADER_WAIT`], extended for slow lines.
+    /// [`MAX_LEADER_WAIT`], extended for slow lines, or else [`MAX_WAIT_IN_OUTAGE`].
     pub(super) fn max_leader_wait(&self) -> Duration {
-        self.timeouts.extend(MAX_LEADER_WAIT)
+        let usual = self.timeouts.extend(MAX_LEADER_WAIT);
+        if self.leader_contact.has_lost_leader_for(usual) && !self.has_responsive_leader() {
+            MAX_WAIT_IN_OUTAGE
+        } else {
+            usual
+        }
     }
 
     /// Waits for `within`, but stops after [`Self::max_leader_wait`] without a leader that reaches a majority.

@@ -64,6 +64,31 @@ fn isolated_replica_accepts_no_heartbeats_until_it_returns() {
 }
 
 #[test]
+fn replica_that_was_isolated_long_ago_refuses_requests_sooner() {
+    const SOON: Duration = Duration::from_secs(2);
+    each_seed(0..2, |seed| async move {
+        let (sim, leader) = ready(seed).await;
+        let isolated = super::membership::follower(&sim, &leader);
+        sim.isolate(&isolated);
+        sim.advance(NOTICE_TIME * 2).await;
+
+        let started = now();
+        let written = sim.call(&isolated, |engine| {
+            Box::pin(async move { engine.execute(node("n9"), LONG).await.map(drop) })
+        });
+        written.await.unwrap().unwrap_err();
+        assert!(now() - started < SOON, "write");
+
+        let started = now();
+        let read = sim.call(&isolated, |engine| {
+            Box::pin(async move { engine.nodes(Freshness::default()).await.map(drop) })
+        });
+        read.await.unwrap().unwrap_err();
+        assert!(now() - started < SOON, "read");
+    });
+}
+
+#[test]
 fn removed_replica_accepts_no_heartbeats() {
     each_seed(0..2, |seed| async move {
         let (sim, leader) = ready(seed).await;
