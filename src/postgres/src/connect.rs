@@ -37,7 +37,8 @@ pub(crate) const SESSION_SETTINGS: [(&str, &str); 8] = [
     ("max_parallel_workers_per_gather", "0"),
     // A longer wait for a row may be a deadlock. Giving up and retrying is faster than the server's deadlock detection.
     ("lock_timeout", "'250ms'"),
-    ("idle_in_transaction_session_timeout", "'30s'"),
+    // An instance that is cut off keeps its locks for this long, and writes to these rows wait at all other instances.
+    ("idle_in_transaction_session_timeout", "'8s'"),
 ];
 
 /// Opens connections to the database. Clones share what they found out about the servers.

@@ -170,8 +170,10 @@ impl PostgresEngine {
                 StoreError::ReadOnly(_) if !std::mem::replace(&mut attempts.was_read_only, true) => {
                     "connection"
                 }
-                // The database knows the outcome, so this retries until the deadline.
-                _ if attempts.unconfirmed.is_some() && error.is_transient() => "connection",
+                // The database knows the outcome, so this retries. In a lasting outage, another instance may reach it sooner.
+                _ if attempts.unconfirmed.is_some() && error.is_transient() && !self.has_lasting_outage() => {
+                    "connection"
+                }
                 _ if attempts.unconfirmed.is_some() => return Err(unknown_outcome(&error)),
                 _ => return Err(not_applied(error)),
             };
@@ -351,17 +353,33 @@ impl PostgresEngine {
             .await
     }
 
-    /// Waits for the server with a timeout, because it may have disappeared without closing the connection.
+    /// Waits for the server with a timeout, because it may have disappeared without closing the connection. The poller
+    /// usually notices that first, and the caller can then try another instance.
     pub(super) async fn with_timeout<T>(
         &self,
         work: impl Future<Output = Result<T, StoreError>>,
     ) -> Result<T, StoreError> {
         let timeout = self.options.statement_timeout + TIMEOUT_MARGIN;
-        let result = tokio::time::timeout(timeout, work).await;
+        let result = tokio::select! {
+            biased;
+            result = tokio::time::timeout(timeout, work) => result,
+            Some(reason) = self.until_lasting_outage() => return Err(StoreError::ConnectionLost(reason)),
+        };
         if let Ok(Err(error @ StoreError::DiskFull(_))) = &result {
             self.writes.note_full_disk(error);
         }
         result.unwrap_or_else(|_| Err(StoreError::no_response(timeout)))
+    }
+
+    fn has_lasting_outage(&self) -> bool {
+        self.last_poll.borrow().lasting_outage().is_some()
+    }
+
+    /// Waits for a lasting outage, and returns its reason.
+    async fn until_lasting_outage(&self) -> Option<String> {
+        let mut last_poll = self.last_poll.subscribe();
+        let seen = last_poll.wait_for(|seen| seen.lasting_outage().is_some()).await;
+        seen.ok()?.lasting_outage()
     }
 
     /// Commits proposals, and updates the local state. While the database confirms no commit, the connection is given up,

@@ -73,14 +73,23 @@ impl PollResult {
         self.last_success.is_some()
     }
 
+    /// Reason why requests in progress should give up: polls fail, and none has succeeded for seconds.
+    pub(super) fn lasting_outage(&self) -> Option<String> {
+        let outage = self.outage.as_ref().filter(|_| self.is_silent())?;
+        Some(outage.reason.clone())
+    }
+
+    fn is_silent(&self) -> bool {
+        self.last_success
+            .is_none_or(|at| at.elapsed() > UNRESPONSIVE_AFTER)
+    }
+
     /// Reason why requests should fail at once.
     pub(super) fn unavailable_reason(&self) -> Option<String> {
         if let Some(reason) = &self.startup_error {
             return Some(format!("the database cannot be used: {reason}"));
         }
-        let is_silent = self
-            .last_success
-            .is_none_or(|at| at.elapsed() > UNRESPONSIVE_AFTER);
+        let is_silent = self.is_silent();
         match &self.outage {
             // A single broken connection is soon replaced.
             Some(outage) => {

@@ -146,6 +146,24 @@ async fn operations_fail_when_server_stops_responding() {
     engine.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn requests_in_progress_end_when_the_poller_gives_up() {
+    let (proxy_url, faults) = faulty_proxy(&database("given_up")).await;
+    let mut config = options(&proxy_url, "one");
+    config.statement_timeout = Duration::from_secs(3_600);
+    let engine = start_with(config).await;
+    register_nodes(&engine).await;
+    faults.is_frozen.send_replace(true);
+    let read = tokio::time::timeout(MAX_WAIT, engine.storage()).await;
+    assert!(
+        matches!(read, Ok(Err(EngineError::Unavailable { .. }))),
+        "{read:?}"
+    );
+    faults.is_frozen.send_replace(false);
+    engine.stop().await;
+}
+
 /// Runs all operations at once. None should reach the time limit.
 async fn run_all(
     engine: &PostgresEngine,
@@ -174,7 +192,7 @@ async fn execute_until_frozen(url: &str, after: usize, command: Proposal) -> Res
     let engine = start_with(config).await;
     let began = Instant::now();
     let outcome = engine.execute(command, DEADLINE).await.map(drop);
-    // If the last message was a commit, the instance retries until the deadline to find out the outcome.
+    // If the last message was a commit, the instance retries for a while to find out the outcome.
     if matches!(outcome, Err(EngineError::Unavailable { .. })) {
         assert!(
             began.elapsed() < DEADLINE,
