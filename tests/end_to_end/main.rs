@@ -10,6 +10,7 @@
 mod alerts;
 mod backups;
 mod changing_ids;
+mod chart;
 mod cluster;
 mod connections;
 mod contract;

@@ -1,4 +1,4 @@
-//! Storage engine of the coordinators that do not choose one.
+//! Storage engines, and the one of coordinators that do not choose any.
 //!
 //! With `COORDINATOR_TEST_ENGINE=postgres` in the environment, each coordinator gets its own PostgreSQL database, so
 //! the same tests check both engines.
@@ -8,6 +8,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use zephyrfs_fixtures::postgres::Server;
+
+/// Engine of the replicas.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Engine {
+    /// Raft with redb
+    Raft,
+    /// A temporary PostgreSQL server
+    Postgres,
+}
 
 /// Returns the environment variable that selects a new PostgreSQL database, or `None` for the embedded engine.
 pub(crate) fn environment() -> Option<(String, String)> {

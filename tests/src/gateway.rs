@@ -5,7 +5,6 @@ use std::process::Stdio;
 
 use crate::binary::wrapped_command;
 use crate::process::Process;
-use crate::wait::until;
 
 /// A gateway on free ports.
 pub struct TestGateway {
@@ -19,7 +18,6 @@ impl TestGateway {
     ///
     /// # Panics
     /// If the gateway does not start.
-    #[allow(clippy::panic, reason = "a program that does not start fails the test")]
     pub async fn start(program: &Path, endpoint: &str, arguments: &[&str]) -> Self {
         let mut command = wrapped_command(&[], program);
         command
@@ -32,16 +30,7 @@ impl TestGateway {
             .args(arguments)
             .stdout(Stdio::null());
         let mut process = Process::spawn(command);
-        let ready = until("the gateway is ready", async || {
-            if let Ok(Some(status)) = process.child.try_wait() {
-                panic!(
-                    "the gateway exited with {status}:\n{}",
-                    process.log.lines().join("\n")
-                );
-            }
-            process.log.events("Gateway ready").pop()
-        })
-        .await;
+        let ready = process.until_logged("Gateway ready").await;
         let url = |field: &str| ready[field].as_str().unwrap_or_default().to_owned();
         Self {
             process,

@@ -6,6 +6,7 @@
 //!
 //! Internal: any release may change this crate.
 
+mod balancer;
 mod binary;
 mod certificates;
 mod cluster;
@@ -13,6 +14,7 @@ mod endpoints;
 mod engine;
 mod gateway;
 pub mod history;
+mod kubernetes;
 mod load;
 pub mod nemesis;
 mod network;
@@ -29,7 +31,9 @@ pub use binary::{ProcessOutput, binary, run_to_end, run_with_closed_stdout, send
 pub use certificates::{TestAuthority, TestIdentity};
 pub use cluster::{ClusterOptions, ClusterStatus, MemberStatus, RowDigest, TestCluster, TestReplica};
 pub use endpoints::Endpoints;
+pub use engine::Engine;
 pub use gateway::TestGateway;
+pub use kubernetes::TestRelease;
 pub use load::{Attempt, Load, longest_gap};
 pub use network::{FaultyLinks, ReservedPorts};
 pub use node::TestNode;

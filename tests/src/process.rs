@@ -158,20 +158,23 @@ impl Process {
         }
     }
 
+    /// Waits until the process has logged a message, and returns the latest such event.
+    #[allow(clippy::panic, reason = "a program that does not start fails the test")]
+    pub(crate) async fn until_logged(&mut self, message: &str) -> Value {
+        until(&format!("the program logs {message:?}"), async || {
+            if let Ok(Some(status)) = self.child.try_wait() {
+                let log = self.log.lines().join("\n");
+                panic!("the program exited with {status} before it logged {message:?}:\n{log}");
+            }
+            self.log.events(message).pop()
+        })
+        .await
+    }
+
     /// Waits until the coordinator is ready and returns its endpoints.
     #[allow(clippy::panic, reason = "a program that does not start fails the test")]
     pub(crate) async fn ready(&mut self) -> Endpoints {
-        let log = self.log.clone();
-        let ready = until("the coordinator is ready", async || {
-            if let Ok(Some(status)) = self.child.try_wait() {
-                panic!(
-                    "the coordinator exited with {status}:\n{}",
-                    log.lines().join("\n")
-                );
-            }
-            log.events("Coordinator ready").pop()
-        })
-        .await;
+        let ready = self.until_logged("Coordinator ready").await;
         let port = |field: &str| {
             let port = ready[field].as_u64().and_then(|port| u16::try_from(port).ok());
             port.unwrap_or_else(|| panic!("no {field} in {ready}"))

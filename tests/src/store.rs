@@ -71,19 +71,8 @@ impl TestStore {
     ///
     /// # Panics
     /// If it exits.
-    #[allow(clippy::panic, reason = "a program that does not start fails the test")]
     pub async fn ready(&mut self) {
-        let log = self.process.log.clone();
-        let registered = until("the storage node is registered", async || {
-            if let Ok(Some(status)) = self.process.child.try_wait() {
-                panic!(
-                    "the storage node exited with {status}:\n{}",
-                    log.lines().join("\n")
-                );
-            }
-            log.events("Registered").pop()
-        })
-        .await;
+        let registered = self.process.until_logged("Registered").await;
         let text = |field: &str| registered[field].as_str().unwrap_or_default().to_owned();
         (self.id, self.address) = (text("nodeID"), text("address"));
     }

@@ -1,7 +1,8 @@
 //! One short story on real processes for each engine. `scripts/nemesis --storage` plays random ones.
 
 use zephyrfs_testkit::story::{Event, Kind, Plan};
-use zephyrfs_tests::nemesis::storage::{self, Engine};
+use zephyrfs_tests::Engine;
+use zephyrfs_tests::nemesis::storage;
 
 async fn play(engine: Engine) {
     let kinds = [

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use zephyrfs_testkit::story::Kind;
+use zephyrfs_tests::Engine;
 use zephyrfs_tests::nemesis::{Run, storage};
 
 /// Tests three replicas under client load and random faults, and checks that all responses are linearizable. Stops at
@@ -24,7 +25,7 @@ struct Arguments {
     faults: usize,
     /// Instead, test files on real storage nodes with the checker of the simulation, on this engine
     #[arg(long, value_name = "ENGINE")]
-    storage: Option<storage::Engine>,
+    storage: Option<Engine>,
     /// Draw all kinds of events; this is the default
     #[arg(long, requires = "storage")]
     all: bool,

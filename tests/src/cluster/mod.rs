@@ -4,6 +4,7 @@
 //! ends its cluster with [`TestCluster::end`], which stops every replica cleanly and checks all logs. After a failed
 //! test the logs and data are kept, and their path is printed.
 
+mod balancer;
 mod options;
 mod replica;
 mod rows;
@@ -17,6 +18,7 @@ use futures::future::join_all;
 use serde_json::json;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+pub(crate) use balancer::ClusterBalancer;
 pub use options::ClusterOptions;
 pub use replica::TestReplica;
 pub use rows::RowDigest;
@@ -141,6 +143,11 @@ impl TestCluster {
             )
         };
         self.replicas.iter().map(api).collect()
+    }
+
+    /// Starts a balancer in front of the current addresses of all replicas.
+    pub(crate) async fn start_balancer(&self) -> ClusterBalancer {
+        ClusterBalancer::start(&self.replicas).await
     }
 
     /// Returns the names of all replicas except one.

@@ -3,6 +3,9 @@
 //! be linearizable. The seed determines which faults happen. The progress of the run, not a clock, determines when they
 //! happen.
 //!
+//! Some clients know only the address of a balancer that follows `/ready`. They must be served during every fault that
+//! leaves a quorum.
+//!
 //! The run also fails if a fault had no observable effect, if clients sent nothing during a fault, or if the history
 //! check gave up.
 
@@ -25,6 +28,7 @@ pub use shared::Counts;
 
 use crate::cluster::{ClusterOptions, TestCluster};
 use crate::history::OperationCounts;
+use crate::rest::Rest;
 use crate::wait::until_ok;
 use fault::{Fault, Target};
 use traffic::Traffic;
@@ -38,7 +42,10 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Log message of a replica that installs a snapshot.
 const SNAPSHOT: &str = "Installing a snapshot from the leader";
 
-/// Number of clients of each replica.
+/// Name of the balancer among those of the replicas.
+const BALANCER: &str = "balancer";
+
+/// Number of clients of each replica, and of the balancer.
 const CLIENTS_PER_REPLICA: u64 = 3;
 
 /// Minimum number of commands that each replica must acknowledge during a fault that leaves a quorum.
@@ -112,8 +119,14 @@ impl Run {
         let mut random = SmallRng::seed_from_u64(self.seed);
         let mut cluster = TestCluster::start(self.cluster_options()).await;
         cluster.register_nodes(4).await;
-        let all = cluster.names();
-        let mut traffic = Traffic::start(self.seed, cluster.apis(CLIENT_TIMEOUT), CLIENTS_PER_REPLICA);
+        let balancer = cluster.start_balancer().await;
+        let mut apis = cluster.apis(CLIENT_TIMEOUT);
+        apis.push((
+            BALANCER.to_owned(),
+            Rest::new(balancer.rest_url(), CLIENT_TIMEOUT),
+        ));
+        let all = with_balancer(cluster.names());
+        let mut traffic = Traffic::start(self.seed, apis, CLIENTS_PER_REPLICA);
         until_commands(&mut cluster, &traffic, &all, "before any fault").await;
         let mut slowest_recovery = Duration::ZERO;
         let schedule = Fault::schedule(&mut random, self.faults);
@@ -184,6 +197,11 @@ fn print_line(line: &str) {
     println!("{line}");
 }
 
+fn with_balancer(mut replicas: Vec<String>) -> Vec<String> {
+    replicas.push(BALANCER.to_owned());
+    replicas
+}
+
 /// Injects and ends one fault. Returns the time from its end until every replica acknowledged commands again.
 async fn run_fault(
     cluster: &mut TestCluster,
@@ -198,7 +216,8 @@ async fn run_fault(
         Target::Follower => cluster.others(&leader).choose(random).cloned().unwrap_or(leader),
     };
     let description = format!("during {fault:?} of {target}");
-    let (all, others) = (cluster.names(), cluster.others(&target));
+    let all = with_balancer(cluster.names());
+    let others = with_balancer(cluster.others(&target));
     fault.start(cluster, &target).await;
     if !fault.leaves_quorum() {
         until_failures(cluster, traffic, &all, &description).await;

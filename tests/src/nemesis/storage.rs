@@ -1,4 +1,5 @@
 //! Stories of the simulation on real processes: three replicas, `store` nodes, `file put` and `file get`.
+//! Nodes and clients know only the address of a balancer.
 
 #![allow(
     clippy::unwrap_used,
@@ -18,8 +19,9 @@ use zephyrfs_service::Settings;
 use zephyrfs_testkit::story::{self, CHUNK, Dice, Files, Kind, NodeTruth, Plan, Report, SCRUB, Work, World};
 
 use crate::binary::command;
+use crate::cluster::ClusterBalancer;
 use crate::store::chunks_in;
-use crate::{ClusterOptions, PostgresServer, TestCluster, TestStore};
+use crate::{ClusterOptions, Engine, PostgresServer, TestCluster, TestStore};
 
 const BEAT: Duration = Duration::from_millis(400);
 /// Faults that need no privileges. Only the simulation has the others.
@@ -38,15 +40,6 @@ const FAULTS: [Kind; 13] = [
     Kind::LeaderChange,
     Kind::Downtime,
 ];
-
-/// Engine of the replicas.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Engine {
-    /// Raft with redb
-    Raft,
-    /// A temporary PostgreSQL server
-    Postgres,
-}
 
 /// Draws a story from those of the kinds that real processes can have.
 pub fn plan(seed: u64, kinds: &[Kind], events: usize) -> Plan {
@@ -72,15 +65,10 @@ pub async fn play(plan: &Plan, engine: Engine) -> Report {
         ClusterOptions::new(3).with_database(postgres.as_ref().map(|server| server.url("nemesis"))),
     )
     .await;
-    let endpoints: Vec<_> = cluster
-        .replicas()
-        .iter()
-        .map(|replica| replica.rest().base())
-        .collect();
-    let endpoints = endpoints.join(",");
+    let balancer = cluster.start_balancer().await;
     let mut world = Processes {
-        operator: Client::new(endpoints.parse().unwrap(), "nemesis"),
-        endpoints,
+        operator: Client::new(balancer.rest_url().parse().unwrap(), "nemesis"),
+        balancer,
         cluster,
         policy: plan.policy(BEAT),
         zones: plan.zones,
@@ -112,7 +100,7 @@ pub async fn play(plan: &Plan, engine: Engine) -> Report {
 
 struct Processes {
     cluster: TestCluster,
-    endpoints: String,
+    balancer: ClusterBalancer,
     operator: Client,
     policy: Settings,
     zones: usize,
@@ -183,6 +171,7 @@ impl Processes {
             replica.start();
         }
         self.cluster.until_leader().await;
+        self.balancer.until_all_ready().await;
         self.is_down = false;
     }
 
@@ -195,12 +184,7 @@ impl Processes {
     }
 
     async fn add_node(&mut self) {
-        let urls: Vec<_> = self
-            .cluster
-            .replicas()
-            .iter()
-            .map(|replica| replica.endpoints().grpc_url())
-            .collect();
+        let urls = [self.balancer.grpc_url()];
         let number = self.nodes.len();
         let arguments = format!(
             "--id n{number} --host n{number} --zone z{} --max-size 1GB --scrub {}ms",
@@ -242,7 +226,7 @@ impl Processes {
 
     fn file_command(&self, arguments: &[&str], path: &Path) -> Command {
         let mut file = command("coordinator");
-        file.env("COORDINATOR_ENDPOINT", &self.endpoints)
+        file.env("COORDINATOR_ENDPOINT", self.balancer.rest_url())
             .arg("file")
             .args(arguments)
             .arg(path);

@@ -19,7 +19,8 @@ enum LinkFault {
 pub struct FaultyLinks {
     namespaces: Namespaces,
     addresses: BTreeMap<String, Ipv4Addr>,
-    faults: BTreeMap<(String, String), LinkFault>,
+    /// The faults by the name of the sender and the address of the receiver.
+    faults: BTreeMap<(String, Ipv4Addr), LinkFault>,
     throttled: BTreeSet<String>,
 }
 
@@ -43,7 +44,24 @@ impl FaultyLinks {
     /// If the command fails.
     pub fn cut(&mut self, from: &str, to: &str) {
         expect_ok(self.namespaces.drop_packets(from, self.addresses[to]));
-        self.add_fault(from, to, LinkFault::Drop);
+        self.add_fault(from, self.addresses[to], LinkFault::Drop);
+    }
+
+    /// Returns the address at which replicas reach this machine.
+    pub(crate) const fn client_address(&self) -> Ipv4Addr {
+        self.namespaces.client_address()
+    }
+
+    /// Returns the address for a database on this machine.
+    pub(crate) const fn database_address(&self) -> Ipv4Addr {
+        self.namespaces.database_address()
+    }
+
+    /// Drops a replica's packets to the address for a database.
+    pub(crate) fn cut_database(&mut self, replica: &str) {
+        let database = self.database_address();
+        expect_ok(self.namespaces.drop_packets(replica, database));
+        self.add_fault(replica, database, LinkFault::Drop);
     }
 
     /// Makes `to` unreachable for `from`, which gets an error immediately. The other direction keeps working.
@@ -52,7 +70,7 @@ impl FaultyLinks {
     /// If the command fails.
     pub fn reject(&mut self, from: &str, to: &str) {
         expect_ok(self.namespaces.reject_packets(from, self.addresses[to]));
-        self.add_fault(from, to, LinkFault::Reject);
+        self.add_fault(from, self.addresses[to], LinkFault::Reject);
     }
 
     /// Drops all packets between one replica and the others.
@@ -98,7 +116,6 @@ impl FaultyLinks {
     /// If the command fails.
     pub fn heal(&mut self) {
         for ((from, to), fault) in std::mem::take(&mut self.faults) {
-            let to = self.addresses[&to];
             expect_ok(match fault {
                 LinkFault::Drop => self.namespaces.stop_dropping(&from, to),
                 LinkFault::Reject => self.namespaces.stop_rejecting(&from, to),
@@ -148,8 +165,8 @@ impl FaultyLinks {
         *address = to;
     }
 
-    fn add_fault(&mut self, from: &str, to: &str, fault: LinkFault) {
-        let before = self.faults.insert((from.to_owned(), to.to_owned()), fault);
+    fn add_fault(&mut self, from: &str, to: Ipv4Addr, fault: LinkFault) {
+        let before = self.faults.insert((from.to_owned(), to), fault);
         assert!(
             before.is_none_or(|before| before == fault),
             "the link from {from} to {to} already has another fault"

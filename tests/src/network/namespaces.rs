@@ -71,7 +71,9 @@ impl Namespaces {
             "link add name {clients} type veth peer name clients netns {switch}"
         ))?;
         in_switch("link set dev clients master bridge up")?;
-        ip(&format!("addr add {}/24 dev {clients}", address(self.slot, 1)))?;
+        for address in [self.client_address(), self.database_address()] {
+            ip(&format!("addr add {address}/24 dev {clients}"))?;
+        }
         ip(&format!("link set dev {clients} up"))?;
         for (name, address) in replicas {
             let namespace = self.namespace(name);
@@ -85,6 +87,16 @@ impl Namespaces {
             ip(&format!("-n {namespace} link set dev {DEVICE} up"))?;
         }
         Ok(())
+    }
+
+    /// Returns the address of this machine in the network of the replicas.
+    pub(super) const fn client_address(&self) -> Ipv4Addr {
+        address(self.slot, 1)
+    }
+
+    /// Returns a second address of this machine, so that a replica can lose its database and keep its clients.
+    pub(super) const fn database_address(&self) -> Ipv4Addr {
+        address(self.slot, 2)
     }
 
     /// Returns the command prefix that runs a program in a replica's namespace.
