@@ -90,12 +90,12 @@ fn damage_is_found_in_all_segments() {
         assert!(reader.limited_get_log_entries(1, 100).await.unwrap().is_empty());
         assert_eq!(log.damaged_index(), Some(1));
         // The state contains the damaged entries.
-        log.check_entries(Some(LogIdRecord { term: 1, index: 90 }))
+        log.check_entries(Some(LogIdRecord { term: 1, index: 91 }))
             .await
             .unwrap();
-        assert_eq!((log.purged_index(), log.damaged_index()), (Some(90), None));
-        let entries = reader.limited_get_log_entries(91, 100).await.unwrap();
-        assert_eq!(entries.len(), 9);
+        assert_eq!((log.purged_index(), log.damaged_index()), (Some(91), None));
+        let entries = reader.limited_get_log_entries(92, 100).await.unwrap();
+        assert_eq!(entries.len(), 8);
         log.close().await;
     });
 }
