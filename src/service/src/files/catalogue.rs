@@ -212,7 +212,9 @@ impl Files {
                 next = items.last().map(|(id, _)| id.clone());
                 break;
             }
-            let after = after.clone().filter(|after| after.parts().0 >= prefix);
+            // The whole id counts, because the prefix of one file's versions is longer than that file's name.
+            let start = format!("{}{prefix}", stage.mark());
+            let after = after.clone().filter(|after| after.as_str() >= start.as_str());
             let freshness = index.map_or(context.freshness, local_at);
             let page = self
                 .base

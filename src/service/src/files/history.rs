@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use chrono::{DateTime, SecondsFormat};
 use zephyrfs_core::Rejection;
+use zephyrfs_core::command::PAGE;
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::retention::rank_at;
@@ -185,9 +186,10 @@ impl Files {
         };
         current.items.into_iter().for_each(&mut offer);
         let (mut last, mut cursor) = (current.next, after.map(|after| after.after_versions()));
+        let mut rows = limit;
         loop {
             let page = self
-                .visible_files((Stage::Deleted, &prefix), cursor, limit, context)
+                .visible_files((Stage::Deleted, &prefix), cursor, rows, context)
                 .await?
                 .value;
             page.items.into_iter().for_each(&mut offer);
@@ -199,6 +201,8 @@ impl Files {
                 break;
             };
             (last, cursor) = (Some(next.public()), Some(next));
+            // A file can have thousands of versions.
+            rows = (rows * 2).min(PAGE);
         }
         let complete = chosen
             .into_iter()

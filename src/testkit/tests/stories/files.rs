@@ -107,6 +107,28 @@ async fn change(files: &Files, model: &mut Model, past: &[(Instant, Model)], dic
 }
 
 #[test]
+fn file_with_more_versions_than_several_pages_is_read_at_any_moment() {
+    in_virtual_time(async {
+        let scene = Scene::of(3, 3, false).await;
+        let files = scene.world.files();
+        put(&files, "d/z", 1).await;
+        let mut moments = Vec::new();
+        for length in 1..=130 {
+            put(&files, "d/a", length).await;
+            if [1, 16, 17, 49, 113, 129].contains(&length) {
+                moments.push((mark().await, length));
+            }
+        }
+        for (moment, length) in moments {
+            let file = files.open("d/a", ago(moment)).await.unwrap();
+            assert_eq!(file.read(.., &mut Vec::new()).await.unwrap(), length as u64);
+            let folder = Model::from([("d/a".to_owned(), length), ("d/z".to_owned(), 1)]);
+            assert_eq!(listed(&files, moment, true).await.unwrap(), folder);
+        }
+    });
+}
+
+#[test]
 fn every_earlier_moment_matches_a_model() {
     for seed in 0..4 {
         in_virtual_time(async {
