@@ -114,7 +114,6 @@ impl TestNode {
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
                 .collect(),
             arguments: arguments.iter().map(|argument| (*argument).to_owned()).collect(),
-            ..LaunchOptions::default()
         };
         Self::launch(DataDirectory::External(folder.to_owned()), launch).await
     }

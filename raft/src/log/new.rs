@@ -75,7 +75,7 @@ impl NewLog {
             last_index: applied.index,
             purged: Some(applied),
         };
-        let mut journal = JournalWriter::create::<R>(disk, Header::new(self.identity.clone()))?;
+        let mut journal = JournalWriter::create::<R>(disk, Header::new(self.identity))?;
         beginning.write(&mut journal, peer)?;
         journal.publish(disk, JournalKind::Log)?;
         disk.remove(DatabaseKind::Log)?;

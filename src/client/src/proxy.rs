@@ -99,13 +99,14 @@ impl Proxy {
 
     /// Acts with a token. Coordinators that trust this host as a proxy log the address.
     pub fn caller(&self, token: Option<Token>, address: Option<IpAddr>) -> Caller {
-        let mut headers = HeaderMap::from_iter(token.as_ref().map(|token| (AUTHORIZATION, token.header())));
+        let has_token = token.is_some();
+        let mut headers = HeaderMap::from_iter(token.map(|token| (AUTHORIZATION, token.header())));
         if let Some(Ok(address)) = address.map(|address| address.to_canonical().to_string().try_into()) {
             headers.insert("x-forwarded-for", address);
         }
         let files = Files {
             proxied: Some(Proxied {
-                has_token: token.is_some(),
+                has_token,
                 ..self.common.clone()
             }),
             client: Arc::new(self.replicas.client().for_caller(headers)),

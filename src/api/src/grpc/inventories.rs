@@ -191,7 +191,7 @@ impl Begun {
                 taken = rest => taken,
             }
         };
-        match limits.apply(taking).await {
+        match Box::pin(limits.apply(taking)).await {
             Ok((taken, wrong_size)) => Ok(respond_or_reject(Ok(taken))?
                 .map(|counts| wire::ReportInventoryResponse { wrong_size, ..counts })),
             Err(error) => error.into_response(),
