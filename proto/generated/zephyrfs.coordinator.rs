@@ -41,7 +41,7 @@ pub struct RegisterNodeResponse {
     #[serde(default)]
     #[schema(required)]
     pub cluster_id: ::prost::alloc::string::String,
-    /// Interval at which the node should send heartbeats, in milliseconds. 0 from coordinators before 0.8.
+    /// Interval at which the node should send heartbeats, in milliseconds.
     #[prost(uint32, tag = "6")]
     #[serde(default)]
     #[schema(required)]
@@ -2095,8 +2095,7 @@ pub struct ChunkOnNode {
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IssueTicketsResponse {
-    /// In the order of the request. Send each as `Authorization: Bearer TICKET`, and only over HTTPS. A ticket is empty if
-    /// the node must be used with legacy access.
+    /// In the order of the request. Send each as `Authorization: Bearer TICKET`, and only over HTTPS.
     #[prost(string, repeated, tag = "1")]
     #[serde(default)]
     #[schema(required)]
@@ -2169,7 +2168,7 @@ pub struct JoinedNode {
 pub struct CheckTicketRequest {
     #[prost(string, tag = "1")]
     pub ticket: ::prost::alloc::string::String,
-    /// The calling node and the client's request. Without these, only legacy tickets are accepted.
+    /// The calling node and the client's request.
     #[prost(string, tag = "2")]
     pub node_id: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -2177,7 +2176,7 @@ pub struct CheckTicketRequest {
     /// `read`, `write` or `delete`.
     #[prost(string, tag = "4")]
     pub operation: ::prost::alloc::string::String,
-    /// The verified certificate of a client that has sent no ticket.
+    /// Ignored. A client without a ticket is refused.
     #[prost(message, optional, tag = "5")]
     pub certificate: ::core::option::Option<ClientCertificate>,
     /// The node has received and verified the whole content from this client, which has asked for a receipt.
@@ -2203,19 +2202,19 @@ pub struct CheckTicketResponse {
     pub success: bool,
     #[prost(string, tag = "2")]
     pub message: ::prost::alloc::string::String,
-    /// Name of a client with legacy access.
+    /// Always empty.
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
     /// The client may store chunks. Otherwise it may only read them.
     #[prost(bool, tag = "4")]
     pub may_write: bool,
-    /// Always true. Coordinators before 0.13 look only at the ticket.
+    /// Always true.
     #[prost(bool, tag = "5")]
     pub checks_chunks: bool,
     /// The credentials are valid, but not for this request.
     #[prost(bool, tag = "6")]
     pub is_forbidden: bool,
-    /// For a few seconds, the same credentials permit this operation on every chunk.
+    /// Always false.
     #[prost(bool, tag = "7")]
     pub is_for_all_chunks: bool,
     /// Ed25519 key that signed the ticket. For a few seconds, it also verifies tickets with the same text before the dot.
@@ -3414,7 +3413,7 @@ pub struct FilePolicy {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LearnClusterRequest {}
-/// The replicas and the CAs of a cluster. The lists are empty without TLS, and before data version 16.
+/// The replicas and the CAs of a cluster. The lists are empty without TLS.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Directory {
@@ -4904,7 +4903,7 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Uploads, undelete and policies need data version 10; see docs/reference/api.md.
+        /// For uploads, undelete and policies, see docs/reference/api.md.
         pub async fn get_upload_limits(
             &mut self,
             request: impl tonic::IntoRequest<super::GetUploadLimitsRequest>,
@@ -5320,7 +5319,7 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Issues tickets, each for one chunk on one storage node. Needs data version 11; see docs/reference/api.md.
+        /// Issues tickets, each for one chunk on one storage node. See docs/reference/api.md.
         pub async fn issue_tickets(
             &mut self,
             request: impl tonic::IntoRequest<super::IssueTicketsRequest>,
@@ -5528,7 +5527,7 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Records which replicas a node reaches, which CAs it trusts, and which backups it keeps. Needs data version 16.
+        /// Records which replicas a node reaches, which CAs it trusts, and which backups it keeps.
         pub async fn report_knowledge(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportKnowledgeRequest>,
@@ -6026,7 +6025,7 @@ pub mod coordinator_service_server {
             tonic::Response<super::RepairControlResponse>,
             tonic::Status,
         >;
-        /// Uploads, undelete and policies need data version 10; see docs/reference/api.md.
+        /// For uploads, undelete and policies, see docs/reference/api.md.
         async fn get_upload_limits(
             &self,
             request: tonic::Request<super::GetUploadLimitsRequest>,
@@ -6134,7 +6133,7 @@ pub mod coordinator_service_server {
             tonic::Response<super::ListPoliciesResponse>,
             tonic::Status,
         >;
-        /// Issues tickets, each for one chunk on one storage node. Needs data version 11; see docs/reference/api.md.
+        /// Issues tickets, each for one chunk on one storage node. See docs/reference/api.md.
         async fn issue_tickets(
             &self,
             request: tonic::Request<super::IssueTicketsRequest>,
@@ -6182,7 +6181,7 @@ pub mod coordinator_service_server {
             &self,
             request: tonic::Request<super::LearnClusterRequest>,
         ) -> std::result::Result<tonic::Response<super::Directory>, tonic::Status>;
-        /// Records which replicas a node reaches, which CAs it trusts, and which backups it keeps. Needs data version 16.
+        /// Records which replicas a node reaches, which CAs it trusts, and which backups it keeps.
         async fn report_knowledge(
             &self,
             request: tonic::Request<super::ReportKnowledgeRequest>,

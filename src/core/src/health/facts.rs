@@ -76,15 +76,9 @@ pub struct HealthSettings {
     pub is_secure: bool,
 }
 
-impl<'a> Facts<'a> {
-    /// Returns the counts, unless they come from a leader of an earlier version, which does not count conditions.
-    pub(super) fn counts_with_conditions(&self) -> Option<Counts<'a>> {
-        self.counts
-            .filter(|counts| counts.chunks.chunks == 0 || !counts.chunks.by_condition.is_empty())
-    }
-
+impl Facts<'_> {
     pub(super) fn has_current_counts(&self) -> bool {
-        self.counts_with_conditions()
+        self.counts
             .is_some_and(|counts| self.now.since(counts.complete_at) <= MAX_COUNT_AGE)
     }
 }

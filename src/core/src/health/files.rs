@@ -115,7 +115,7 @@ impl FileAnswers {
 /// Answers whether all files can be read, and what may fail. The copies on `doubted` nodes are still in the counts.
 pub(super) fn assess(facts: &Facts<'_>, doubted: &[NodeId]) -> FileAnswers {
     let topology = &facts.nodes.topology;
-    let Some(counts) = facts.counts_with_conditions() else {
+    let Some(counts) = facts.counts else {
         return FileAnswers::unknown(Doubt::NoCurrentCounts);
     };
     let counts = counts.chunks;
@@ -132,7 +132,7 @@ pub(super) fn assess(facts: &Facts<'_>, doubted: &[NodeId]) -> FileAnswers {
     if counts.without_source > 0 {
         return FileAnswers::unknown(Doubt::OnlyOnFaultyDisks);
     }
-    if !facts.has_current_counts() || facts.is_restoring || !counts.has_spread {
+    if !facts.has_current_counts() || facts.is_restoring {
         return FileAnswers::unknown(Doubt::NoCurrentCounts);
     }
 

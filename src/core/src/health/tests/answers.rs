@@ -54,17 +54,6 @@ fn files_are_readable_only_by_current_counts_without_doubt() {
             Unknown,
             NO_COUNTS,
         ),
-        // Leaders of earlier releases.
-        (
-            healthy().counts(|counts| counts.has_spread = false),
-            Unknown,
-            NO_COUNTS,
-        ),
-        (
-            healthy().counts(|counts| counts.by_condition.clear()),
-            Unknown,
-            NO_COUNTS,
-        ),
         (
             healthy().chunks(Condition::Lost, 1, 1),
             Bad,
@@ -108,7 +97,6 @@ fn tolerance_is_the_narrowest_spread_without_the_doubted_nodes() {
     let zones = |third| healthy().only_nodes([in_zone("a", "x"), in_zone("b", "y"), in_zone("c", third)]);
     let without_content = healthy().with(|scene| {
         scene.counts = Some(ChunkCounts {
-            has_spread: true,
             ..ChunkCounts::default()
         });
     });
@@ -298,12 +286,11 @@ fn only_node_qualifies_a_yes_but_not_a_no() {
 
 #[test]
 fn lost_or_unavailable_data_is_never_called_healthy() {
-    let circumstances: [fn(Scene) -> Scene; 9] = [
+    let circumstances: [fn(Scene) -> Scene; 8] = [
         |scene| scene.with(|scene| scene.count_age_seconds = 86_400),
         |scene| scene.with(|scene| scene.is_restoring = true),
         |scene| scene.with(|scene| scene.database_problem = Some("read-only")),
         |scene| scene.with(|scene| scene.cluster.repair.is_paused = true),
-        |scene| scene.counts(|counts| counts.has_spread = false),
         |scene| scene.counts(|counts| counts.by_spread = Default::default()),
         |scene| scene.counts(|counts| counts.maybe_readable = counts.without_source),
         |scene| scene.only_nodes([store("a")]),

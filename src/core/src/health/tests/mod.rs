@@ -44,7 +44,6 @@ fn healthy() -> Scene {
     let counts = ChunkCounts {
         chunks: 100,
         by_condition: [(Condition::Healthy, 100)].into(),
-        has_spread: true,
         ..ChunkCounts::default()
     };
     let scene = Scene {
