@@ -37,6 +37,8 @@ SETTINGS = {
 LARGE_SETTINGS = ["health.memory_limit=536870912", "coordinator.rebalance=false", "limits.request_timeout=1d"]
 # What docs/reference/sizing.md recommends for a network as large as that of `scale`.
 SCALE_MEMORY_LIMIT = 768 << 20
+# A watch does not end, and an admission needs the certificates of a joined node.
+UNMEASURED_ROUTES = ["/api/v1/watch", "/api/v1/relay-admission"]
 STEP_COLUMNS = ["", "seconds", "CPU seconds of the server", "its peak MiB since its start"]
 
 
@@ -230,7 +232,8 @@ def measure_requests(network: Network) -> dict[str, float]:
     chunks = [chunk["chunk_id"] for chunk in network.ask(f"files/{file}")["file_info"]["chunks"]]
     ids = {"file": file, "chunk": chunks[0], "node": node, "task": "0" * 32}
     with urllib.request.urlopen(f"{network.endpoint}/api/openapi.json") as response:
-        routes = [path for path, item in json.load(response)["paths"].items() if "get" in item and "watch" not in path]
+        paths = json.load(response)["paths"]
+    routes = [path for path, item in paths.items() if "get" in item and path not in UNMEASURED_ROUTES]
     requests: list[tuple[str, str, object]] = [("GET", route.removeprefix("/api/v1/"), None) for route in routes]
     results = {}
     for suffix in ["", ", after deletions"]:
