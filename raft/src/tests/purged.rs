@@ -64,6 +64,8 @@ fn damage_is_found_in_all_segments() {
             .unwrap()
         };
         let mut log = open(&disk);
+        // As in a real log. This also moves the first entry behind the start of the segment, which is not damaged.
+        log.save_vote(&openraft::Vote::new(1, 1)).await.unwrap();
         for index in 0..100 {
             let entry = openraft::impls::Entry {
                 log_id: log_id(index),
@@ -90,12 +92,12 @@ fn damage_is_found_in_all_segments() {
         assert!(reader.limited_get_log_entries(1, 100).await.unwrap().is_empty());
         assert_eq!(log.damaged_index(), Some(1));
         // The state contains the damaged entries.
-        log.check_entries(Some(LogIdRecord { term: 1, index: 91 }))
+        log.check_entries(Some(LogIdRecord { term: 1, index: 90 }))
             .await
             .unwrap();
-        assert_eq!((log.purged_index(), log.damaged_index()), (Some(91), None));
-        let entries = reader.limited_get_log_entries(92, 100).await.unwrap();
-        assert_eq!(entries.len(), 8);
+        assert_eq!((log.purged_index(), log.damaged_index()), (Some(90), None));
+        let entries = reader.limited_get_log_entries(91, 100).await.unwrap();
+        assert_eq!(entries.len(), 9);
         log.close().await;
     });
 }
