@@ -76,9 +76,8 @@ def test_list_shows_the_health_of_files(page):
 
 
 def test_operator_manages_people_without_a_shell(page, tmp_path):
-    port, grpc = free_ports(2)
-    settings = [f"http.file_manager_url=http://127.0.0.1:{port}", f"grpc.port={grpc}"]
-    with deployed(BINARIES, *settings, is_secure=True) as network:
+    [port] = free_ports(1)
+    with deployed(BINARIES, f"http.file_manager_url=http://127.0.0.1:{port}", is_secure=True) as network:
         network.start("gateway", f"--listen=127.0.0.1:{port}", network.operator[0], ready="Gateway ready")
         page.get(network.run("coordinator", "token", "sign-in", *network.operator).strip())
         page.press("People", "Add a user…")
