@@ -35,8 +35,6 @@ SETTINGS = {
     **dict.fromkeys(["repair_delay", "repair_delay_few", "repair_delay_last"], f"{DELAY_SECONDS}s"),
 }
 LARGE_SETTINGS = ["health.memory_limit=536870912", "coordinator.rebalance=false", "limits.request_timeout=1d"]
-# What docs/reference/sizing.md recommends for a network as large as that of `scale`.
-SCALE_MEMORY_LIMIT = 768 << 20
 # A watch does not end, and an admission needs the certificates of a joined node.
 UNMEASURED_ROUTES = ["/api/v1/watch", "/api/v1/relay-admission"]
 STEP_COLUMNS = ["", "seconds", "CPU seconds of the server", "its peak MiB since its start"]
@@ -304,8 +302,8 @@ def measure_scale(options: Options) -> None:
     To enforce a memory limit, name a control group with --cgroup, and another with --second-cgroup. The programs
     inherit TOKIO_WORKER_THREADS.
     """
-    settings = [*LARGE_SETTINGS, f"health.memory_limit={SCALE_MEMORY_LIMIT}"]
-    settings += [f"coordinator.repair_delay{suffix}={DELAY_SECONDS}s" for suffix in ["", "_few", "_last"]]
+    delays = [f"coordinator.repair_delay{suffix}={DELAY_SECONDS}s" for suffix in ["", "_few", "_last"]]
+    settings = [*LARGE_SETTINGS, *delays]
     if options.postgres:
         with new_network(options, *settings) as network:
             run_scale_steps(network, options.chunks, options.nodes)
