@@ -9,15 +9,20 @@ use zephyrfs_tests::{ClusterOptions, TestCluster, until};
 
 const JOURNAL: &str = "coordinator.journal";
 
-/// Starts replicas with short logs, and waits until these are in journals.
+/// Starts replicas with short logs, and waits until their states are on disk.
 async fn start(replicas: usize) -> TestCluster {
     let options = ClusterOptions::new(replicas).set("raft.snapshot_every", "20");
     let mut cluster = TestCluster::start(options.set("raft.keep_entries", "5")).await;
     cluster.until_healthy().await;
-    until("the logs are in journals", async || {
-        let mut replicas = cluster.replicas().iter();
-        replicas
-            .all(|replica| replica.data().join(JOURNAL).exists())
+    let status = cluster.replicas()[0].rest().get("/api/v1/cluster").await.body;
+    let id = status["cluster_id"].as_str().unwrap().as_bytes();
+    until("the states on disk name their cluster", async || {
+        let mut states = cluster
+            .replicas()
+            .iter()
+            .map(|replica| fs::read(replica.data().join("coordinator.db")).unwrap());
+        states
+            .all(|state| state.windows(id.len()).any(|bytes| bytes == id))
             .then_some(())
     })
     .await;

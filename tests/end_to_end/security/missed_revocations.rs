@@ -177,6 +177,7 @@ async fn requests_that_wait_for_the_quorum_do_not_escape_a_revocation() {
 async fn streams_that_write_end_if_revocations_cannot_be_confirmed() {
     let (authority, mut cluster) = start().await;
     let ports = cluster.replicas()[0].endpoints();
+    let grpc_port = ports.grpc;
     let operator = authority.identity(Some("operator"));
     let (rest, mut grpc) = (
         operator.rest(ports.rest),
@@ -196,7 +197,12 @@ async fn streams_that_write_end_if_revocations_cannot_be_confirmed() {
     let (beats, inventory) = tokio::time::timeout(Duration::from_secs(60), ending)
         .await
         .unwrap();
-    let reopened = grpc.heartbeat_stream(futures::stream::pending()).await;
+    // A replica that is not ready closes its connections, so a client opens a new one.
+    let mut grpc = CoordinatorServiceClient::new(operator.grpc(grpc_port));
+    let reopening = grpc.heartbeat_stream(futures::stream::pending());
+    let reopened = tokio::time::timeout(Duration::from_secs(60), reopening)
+        .await
+        .unwrap();
     for status in [beats.unwrap_err(), inventory.unwrap_err(), reopened.unwrap_err()] {
         assert_eq!(status.code(), Code::Unavailable, "{status}");
     }
