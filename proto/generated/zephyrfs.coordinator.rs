@@ -2822,6 +2822,31 @@ pub struct DeletedFile {
     #[serde(default)]
     #[schema(required)]
     pub is_updated: bool,
+    /// The id under which it ended, if its file or a folder was renamed later. It is read and restored under the listed id.
+    #[prost(string, tag = "7")]
+    #[serde(default)]
+    #[schema(required)]
+    pub earlier_id: ::prost::alloc::string::String,
+    /// A later version of this id has replaced it. Not set for the last version, which the current file may have replaced.
+    #[prost(bool, tag = "8")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_superseded: bool,
+    /// The folder that was deleted as a whole, if that ended this version.
+    #[prost(string, tag = "9")]
+    #[serde(default)]
+    #[schema(required)]
+    pub deleted_with: ::prost::alloc::string::String,
+    /// `deleted_at` in Unix milliseconds.
+    #[prost(int64, tag = "10")]
+    #[serde(default)]
+    #[schema(required)]
+    pub deleted_at_millis: i64,
+    /// Time since when its id had named a file without interruption, in Unix milliseconds.
+    #[prost(int64, tag = "11")]
+    #[serde(default)]
+    #[schema(required)]
+    pub named_since_millis: i64,
 }
 /// A deleted version to restore.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3155,6 +3180,11 @@ pub struct FolderEntry {
     #[serde(default)]
     #[schema(required)]
     pub attributes_id: ::prost::alloc::string::String,
+    /// Its id at the requested moment, if it or a folder was renamed later.
+    #[prost(string, tag = "11")]
+    #[serde(default)]
+    #[schema(required)]
+    pub earlier_id: ::prost::alloc::string::String,
 }
 /// The ids with a common start.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]

@@ -54,11 +54,6 @@ impl FsckCommand {
                     report.items.push(file);
                 }
             }
-            if pages.is_stuck() {
-                return Err(CliError::Local(
-                    "the check is incomplete: a page refers to itself".to_owned(),
-                ));
-            }
         }
         // A typo must not look like a passed check.
         if let Some(prefix) = self

@@ -82,7 +82,7 @@ impl<'w> Session<'w> {
 
     /// Replaces a path by the id that it [means](Files::resolve).
     pub(crate) async fn resolve(&mut self, path: &mut String) -> Result<(), CliError> {
-        if path.starts_with('/') {
+        if path.starts_with('/') || !path.is_ascii() {
             *path = self.catalogue()?.resolve(path).await?;
         }
         self.has_twin(path, path).await.map(drop)
@@ -90,12 +90,16 @@ impl<'w> Session<'w> {
 
     /// Like [`Self::resolve`], for a destination. If both spellings are in use, it is the one without the slash.
     pub(crate) async fn resolve_target(&mut self, path: &mut String) -> Result<(), CliError> {
+        let slashes = |id: &str| id.matches('/').count();
         if let Some(bare) = path.strip_prefix('/')
             && (bare.is_empty()
-                || self.catalogue()?.resolve(path).await? == bare
+                || slashes(&self.catalogue()?.resolve(path).await?) < slashes(path)
                 || self.has_twin(path, bare).await?)
         {
             path.remove(0);
+        }
+        if !path.is_ascii() {
+            *path = self.catalogue()?.stored_spelling(path).await?;
         }
         Ok(())
     }

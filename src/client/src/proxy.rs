@@ -21,7 +21,7 @@ pub use crate::catalog::rules::moves::{MoveRules, Placement};
 pub use crate::catalog::rules::names::{Clash, NameRules};
 pub use crate::catalog::rules::policies::{PolicyChange, PolicyComparison};
 pub use crate::content::budget::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
-pub use crate::content::names::unescape;
+pub use crate::content::names::{has_other_forms, unescape};
 pub use crate::content::spool::Spool;
 pub use crate::get::id_check::IdCheck;
 pub use crate::get::layout::Layout;

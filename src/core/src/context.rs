@@ -95,6 +95,16 @@ impl Context {
         self.version >= Version::ATTRIBUTES
     }
 
+    /// Returns true if a moved file records its earlier name.
+    pub fn records_renames(&self) -> bool {
+        self.version >= Version::RENAMES
+    }
+
+    /// Returns true if a policy that is changed covers the ids that look like its prefix.
+    pub fn ignores_unicode_forms(&self) -> bool {
+        self.version >= Version::UNICODE_FORMS
+    }
+
     /// Returns true if one witness makes neither a node unreachable nor a chunk unreadable.
     pub fn weighs_witnesses(&self) -> bool {
         self.version >= Version::WITNESSES

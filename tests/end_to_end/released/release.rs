@@ -95,7 +95,7 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 25] = [
+const ADDED_FIELDS: [&str; 30] = [
     "data_shards",
     "uses_left",
     "public",
@@ -105,6 +105,11 @@ const ADDED_FIELDS: [&str; 25] = [
     "expire_after",
     "is_moved",
     "is_updated",
+    "earlier_id",
+    "is_superseded",
+    "deleted_with",
+    "deleted_at_millis",
+    "named_since_millis",
     "metadata",
     "written_at",
     "attributes",

@@ -101,6 +101,19 @@ async fn move_and_go_back(arguments: &[&str]) {
         network.ids().await,
         ["d/a", "d/old/b", "d/old/long", "e/new/b", "e/new/long"]
     );
+
+    // The folder gets a name as macOS writes it, and is then used as it is typed.
+    network.ask("file move -r d Bu\u{308}ro").await;
+    network
+        .ask(&format!("file get B\u{fc}ro --at {moment} --to @renamed"))
+        .await;
+    assert!(network.read("renamed/a") == first && network.read("renamed/old/long") == long);
+    network.ask("policy set B\u{fc}ro/ --quota 20020").await;
+    let ended = network.try_command("file copy B\u{fc}ro/a B\u{fc}ro/c").await;
+    assert!(ended.stderr.contains("quota"), "{ended:?}");
+    network.ask("file delete B\u{fc}ro/a").await;
+    assert_eq!(network.ask("file delete -r B\u{fc}ro").await["deleted"], 2);
+    assert_eq!(network.ask("file restore B\u{fc}ro").await["new"], 2);
     network.end().await;
 }
 

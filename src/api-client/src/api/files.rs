@@ -98,11 +98,15 @@ impl Api {
         .await
     }
 
-    /// Returns the first entry that [`Self::folder`] lists, with a single request.
+    /// Returns the first entry that [`Self::folder`] lists.
     pub async fn first_in_folder(&self, query: &FolderQuery<'_>) -> Result<Option<FileSummary>, ClientError> {
-        let page = self.folder(query).with_page_size(1).next_page().await?;
-        let entry = page.and_then(|mut page| page.items.pop());
-        Ok(entry.and_then(|entry| entry.file))
+        let mut pages = self.folder(query).with_page_size(1);
+        while let Some(mut page) = pages.next_page().await? {
+            if let Some(entry) = page.items.pop() {
+                return Ok(entry.file);
+            }
+        }
+        Ok(None)
     }
 
     /// Returns an earlier or an unfinished version of a file, with its chunks.
@@ -167,6 +171,11 @@ impl Api {
     /// Deletes a file. It can be restored for a while.
     pub fn delete_file<'r>(&self, id: &'r str) -> ApiCall<'r, Success> {
         self.call(Request::delete(["files", id], self.new_key()))
+    }
+
+    /// Deletes a file as a part of the whole folder with this prefix, so that a restore of the folder knows what it held.
+    pub fn delete_with_folder<'r>(&self, id: &'r str, folder: &str) -> ApiCall<'r, Success> {
+        self.call(Request::delete(["files", id], self.new_key()).query("with_folder", folder.to_owned()))
     }
 
     /// Deletes a file if it has this hash. Otherwise the call fails with status 412.

@@ -90,14 +90,14 @@ impl<P: Page> Pages<P> {
         }
     }
 
-    /// Returns true if the last page named itself as the next one. Reading on may never end.
+    /// Returns true if the last page named itself as the next one. Reading on then fails, because it might never end.
     pub const fn is_stuck(&self) -> bool {
         self.is_stuck
     }
 
     /// Returns the next page, or `None` after the last one.
     pub async fn next_page(&mut self) -> Result<Option<P>, ClientError> {
-        let Some(request) = self.next_request() else {
+        let Some(request) = self.next_request()? else {
             return Ok(None);
         };
         let page: P = ApiCall::long(&self.api, request).await?;
@@ -107,7 +107,7 @@ impl<P: Page> Pages<P> {
 
     /// Like [`Self::next_page`], without decoding the page. See [`ApiCall::json`].
     pub async fn next_json(&mut self, notify: &mut dyn FnMut(&str)) -> Result<Option<Json<P>>, ClientError> {
-        let Some(request) = self.next_request() else {
+        let Some(request) = self.next_request()? else {
             return Ok(None);
         };
         let page = self.api.call(request).json(notify).await?;
@@ -124,14 +124,20 @@ impl<P: Page> Pages<P> {
         stream::try_unfold(self, next).boxed()
     }
 
-    fn next_request(&self) -> Option<Request<'static>> {
+    fn next_request(&self) -> Result<Option<Request<'static>>, ClientError> {
+        if self.is_stuck {
+            return Err(ClientError::InvalidResponse {
+                url: "the coordinator".to_owned(),
+                problem: "a page of a list refers to itself, so the list is incomplete".to_owned(),
+            });
+        }
         let mut request = self.request.clone();
         request.query.insert(0, ("limit", self.page_size.to_string()));
-        match &self.cursor {
+        Ok(match &self.cursor {
             Cursor::Start => Some(request),
             Cursor::Token(token) => Some(request.query("page_token", token)),
             Cursor::End => None,
-        }
+        })
     }
 
     fn advance(&mut self, next_page_token: Option<&str>) {
@@ -156,6 +162,16 @@ impl<T: DeserializeOwned + Send + 'static> Pages<List<T>> {
     /// Returns the first item, and requests no more than that.
     pub async fn first(self) -> Result<Option<T>, ClientError> {
         self.with_page_size(1).items().try_next().await
+    }
+
+    /// Returns the items of the first page that has any.
+    pub async fn first_items(mut self) -> Result<Vec<T>, ClientError> {
+        while let Some(page) = self.next_page().await? {
+            if !page.items.is_empty() {
+                return Ok(page.items);
+            }
+        }
+        Ok(Vec::new())
     }
 
     /// Returns true if the list is not empty.

@@ -11,7 +11,7 @@ use zephyrfs_proto::coordinator::{
     AbortUploadRequest, BeginUploadsRequest, CommitUploadsRequest, ComposeFileRequest, Refusal,
 };
 
-use super::Api;
+use super::{Api, FolderQuery};
 use crate::{Cause, Client, ClientError, StatusCode};
 
 fn api(server: &FakeServer) -> Api {
@@ -70,6 +70,31 @@ async fn page_that_refers_to_itself_is_noticed() {
         pages.next_page().await.unwrap().unwrap();
         assert_eq!(pages.is_stuck(), is_stuck);
     }
+    let error = pages.next_page().await.unwrap_err();
+    assert!(error.to_string().contains("refers to itself"), "{error}");
+    assert_eq!(server.lines().len(), 2);
+}
+
+#[tokio::test]
+async fn sample_is_taken_from_the_first_page_with_items() {
+    let server = server(&[
+        page(&[], Some("1")),
+        page(&[], Some("2")),
+        page(&["a", "b"], Some("3")),
+    ]);
+    assert_eq!(api(&server).files("").first_items().await.unwrap().len(), 2);
+    assert_eq!(server.lines().len(), 3);
+}
+
+#[tokio::test]
+async fn first_entry_of_a_folder_is_found_behind_empty_pages() {
+    let last = json!({"items": [{"file": {"file_id": "a"}}]});
+    let server = server(&[page(&[], Some("1")), page(&[], Some("2")), last]);
+    let first = api(&server)
+        .first_in_folder(&FolderQuery::default())
+        .await
+        .unwrap();
+    assert_eq!(first.unwrap().file_id, "a");
 }
 
 #[tokio::test]

@@ -169,7 +169,8 @@ fields!(entry: FolderEntry => {
     attributes_id: entry.file.attributes_id(),
     since_millis: entry.file.current_since().as_millis(),
     is_moved: entry.file.provenance.fate == Fate::Moved,
-    file: Some(FileSummary { id: entry.id.public(), file: entry.file }),
+    earlier_id: if entry.new_id.is_some() { entry.id.parts().0 } else { "" },
+    file: Some(FileSummary { id: entry.new_id.unwrap_or_else(|| entry.id.public()), file: entry.file }),
 } for wire::FolderEntry);
 
 fields!(folder: wire::Subfolder => { prefix, files, size } for wire::Subfolder);

@@ -123,7 +123,9 @@ fields!(staged: StagedFile => {
     expires_at,
     file: Some(staged.file),
 } for wire::UploadSummary { upload_id: staged.token }, wire::DeletedFile {
-    deleted_at,
+    deleted_at, earlier_id, is_superseded, deleted_with,
+    deleted_at_millis: staged.deleted_at.unwrap_or_default().as_millis(),
+    named_since_millis: staged.file.file.named_since().as_millis(),
     version: staged.token,
     is_moved: staged.file.file.provenance.fate == Fate::Moved,
     is_updated: staged.file.file.provenance.fate == Fate::Updated,

@@ -43,6 +43,11 @@ pub(super) async fn run(args: CopyArgs, moves: bool, session: &mut Session<'_>) 
     // An id that is stored with a leading slash can keep one.
     if !args.source.starts_with('/') {
         session.resolve_target(&mut target).await?;
+        // A move to its own look-alike corrects the spelling of a name.
+        let is_respelling = target.trim_end_matches('/') == args.source.trim_end_matches('/');
+        if is_respelling && !target.is_ascii() {
+            args.target.trim_start_matches('/').clone_into(&mut target);
+        }
     }
     let (wording, report) = if moves {
         (report::MOVE, files.rename(&args.source, &target, &options).await)

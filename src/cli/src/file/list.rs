@@ -166,15 +166,20 @@ struct StagedRow {
 }
 
 fn render_deleted(versions: Vec<DeletedFile>) -> String {
-    let rows = versions.into_iter().map(|deleted| StagedRow {
-        file: deleted.file.unwrap_or_default(),
-        since: deleted.deleted_at,
-        expires_at: deleted.expires_at,
-        token: if deleted.is_updated {
-            format!("{} (earlier attributes)", deleted.version)
-        } else {
-            deleted.version
-        },
+    let rows = versions.into_iter().map(|deleted| {
+        let mut token = deleted.version;
+        if deleted.is_updated {
+            token.push_str(" (earlier attributes)");
+        }
+        if !deleted.earlier_id.is_empty() {
+            token = format!("{token} (as {})", deleted.earlier_id);
+        }
+        StagedRow {
+            file: deleted.file.unwrap_or_default(),
+            since: deleted.deleted_at,
+            expires_at: deleted.expires_at,
+            token,
+        }
     });
     render_staged("DELETED", "VERSION", rows)
 }

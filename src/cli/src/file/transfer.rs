@@ -272,8 +272,11 @@ async fn put_input(
         } else {
             files.check_name(id).await?;
         }
+        let look_alike = files.look_alike_notice(id).await?;
         let storing = input.read(async |content| Box::pin(files.put_stream(id, content, &options)).await);
-        Ok(storing.await??)
+        let mut report = storing.await??;
+        report.notices.extend(look_alike);
+        Ok(report)
     };
     let report = Box::pin(with_bar(session, &args.keys, store)).await??;
     let stored_id = report.changes.first().map(|file| file.id.as_str());

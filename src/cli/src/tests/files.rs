@@ -270,6 +270,16 @@ fn list_combines_pages_up_to_the_limit() {
     assert_eq!(output.results.lines().count(), 3);
     assert!(output.messages.contains("--page-token t1"), "{output:?}");
 
+    let empty = |token| page(&[], Some(token));
+    let server = FakeServer::start([
+        empty("t1"),
+        page(&["a"], Some("t2")),
+        empty("t3"),
+        page(&["b"], None),
+    ]);
+    let output = run_against(&server, "table", "file list");
+    assert_eq!((output.code, server.lines().len()), (0, 4), "{output:?}");
+
     // A token that leads to its own page does not cause an endless loop.
     let server = FakeServer::start([page(&["a"], Some("t1"))]);
     assert_eq!(run_against(&server, "json", "file list").code, 0);

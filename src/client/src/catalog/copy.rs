@@ -11,6 +11,7 @@ use super::rules::moves::{MoveRules, Placement};
 use super::rules::names::Taken;
 use super::rules::policies::PolicyComparison;
 use crate::content::attributes::Kind;
+use crate::content::names::composed;
 use crate::report::{Outcome, Report};
 use crate::transfer::Transfer;
 use crate::transfer::files::Files;
@@ -157,6 +158,14 @@ fn ids(source: &str, target: &str, is_folder: bool) -> Result<(String, String), 
     Ok((source, target))
 }
 
+/// Returns the folder on the path of an id that looks like a composed prefix.
+fn folder_like(id: &str, prefix: &str) -> Option<String> {
+    let mut folders = id.match_indices('/').map(|(slash, _)| &id[..=slash]);
+    folders
+        .find(|folder| composed(folder) == prefix)
+        .map(str::to_owned)
+}
+
 impl Copying<'_> {
     fn new_id(&self, id: &str) -> String {
         id.replacen(&self.source, &self.target, 1)
@@ -199,7 +208,16 @@ impl Copying<'_> {
         ids: &[&str],
     ) -> Result<Vec<String>, ClientError> {
         let api = &self.transfer.api;
-        let planned = policies.plan(ids)?;
+        let mut planned = policies.plan(ids)?;
+        // Before data version 17, a policy covers only the Unicode form in which it was set.
+        for policy in planned.iter_mut().filter(|policy| !policy.prefix.is_ascii()) {
+            if let Some(prefix) = ids
+                .iter()
+                .find_map(|id| folder_like(&self.new_id(id), &policy.prefix))
+            {
+                policy.prefix = prefix;
+            }
+        }
         for (id, version) in entries {
             let is_plain = version.kind == Kind::File && key_id_of(&version.hash).is_none();
             if is_plain && policies.requires_encryption(&self.new_id(id)) {

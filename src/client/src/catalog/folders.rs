@@ -90,7 +90,9 @@ impl Files {
             return Err(ClientError::NotFound(format!("there is no file or folder {id}")));
         }
         let mut report = Report::default();
-        transfer.delete_all(entries, dry_run, &mut report).await;
+        transfer
+            .delete_entries(entries, Some(&prefix), dry_run, &mut report)
+            .await;
         Ok(report.sorted())
     }
 }
@@ -122,8 +124,24 @@ impl Transfer {
 
     /// Deletes entries. Those that are gone already count as deleted.
     pub(crate) async fn delete_all(&self, entries: Vec<Entry>, dry_run: bool, report: &mut Report) {
+        self.delete_entries(entries, None, dry_run, report).await;
+    }
+
+    /// Like [`Self::delete_all`]. `folder` is the prefix of a folder that is deleted as a whole.
+    async fn delete_entries(
+        &self,
+        entries: Vec<Entry>,
+        folder: Option<&str>,
+        dry_run: bool,
+        report: &mut Report,
+    ) {
         let deleting = stream::iter(entries).map(|entry| async move {
-            if !dry_run && let Err(error) = self.api.delete_file(&entry.id).optional().await {
+            let id = entry.id.clone();
+            let deletion = match folder.filter(|folder| id.starts_with(folder)) {
+                Some(folder) => self.api.delete_with_folder(&id, folder),
+                None => self.api.delete_file(&id),
+            };
+            if !dry_run && let Err(error) = deletion.optional().await {
                 return (entry, Err(error));
             }
             (entry, Ok(Outcome::Deleted))

@@ -9,7 +9,9 @@ use zephyrfs_api_client::{Api, ClientError, Moment};
 use zephyrfs_proto::coordinator::{FileSummary, FolderEntry, Subfolder, UnknownHistory};
 
 use super::folders::{Entry, prefix_of};
+use super::rules::look_alikes::known_spelling;
 use crate::content::attributes::Kind;
+use crate::content::names::composed;
 use crate::transfer::Transfer;
 use crate::transfer::files::Files;
 
@@ -153,11 +155,12 @@ impl Unknown {
         self.prefixes.is_empty() && self.ids.is_empty()
     }
 
-    /// The prefix of a policy covers ids with and without a leading slash.
+    /// The prefix of a policy covers ids with and without a leading slash, and in any Unicode form.
     pub(crate) fn contains(&self, id: &str) -> bool {
+        let bare = id.trim_start_matches('/');
         let covers = |prefix: &String| {
-            id.trim_start_matches('/')
-                .starts_with(prefix.trim_start_matches('/'))
+            let prefix = prefix.trim_start_matches('/');
+            bare.starts_with(prefix) || !bare.is_ascii() && composed(bare).starts_with(&composed(prefix))
         };
         self.ids.contains_key(id) || self.prefixes.keys().any(covers)
     }
@@ -226,11 +229,16 @@ impl Files {
     }
 
     /// Returns the id that a user means by a path. A leading slash is dropped, unless something is stored under that spelling, or the caller
-    /// may use only that one.
+    /// may use only that one. A name that is not stored becomes its only [look-alike](Self::stored_spelling), even a deleted one.
     ///
     /// # Errors
     /// The error of a request.
     pub async fn resolve(&self, path: &str) -> Result<String, ClientError> {
+        let id = self.resolve_slash(path).await?;
+        known_spelling(&self.api(), &id).await
+    }
+
+    async fn resolve_slash(&self, path: &str) -> Result<String, ClientError> {
         let Some(bare) = path
             .strip_prefix('/')
             .filter(|bare| !matches!(*bare, "" | "." | ".."))
@@ -377,6 +385,8 @@ pub(crate) struct Version {
     /// It came after the requested moment, and was moved away.
     pub(crate) passed_through: bool,
     pub(crate) follows_gap: bool,
+    /// It came after the requested moment.
+    pub(crate) is_later: bool,
 }
 
 impl Version {
@@ -391,6 +401,7 @@ impl Version {
             since: entry.since_millis,
             passed_through: entry.is_later && entry.is_moved,
             follows_gap: entry.follows_gap,
+            is_later: entry.is_later,
         }
     }
 

@@ -15,6 +15,9 @@ use crate::report::{Outcome, Report};
 use crate::transfer::Transfer;
 use crate::transfer::files::Files;
 
+/// S3 clients and mirrors delete a folder without saying so. Their deletions belong together until a pause of this length.
+const MAX_PAUSE_MILLIS: i64 = 10_000;
+
 /// Options for restoring deleted and replaced files.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
@@ -36,8 +39,8 @@ pub struct RestoreOptions {
 }
 
 impl Files {
-    /// Restores a deleted or replaced file, or those of a folder. What a restored file replaces can be restored in turn. For a
-    /// folder, or with `since`, repeating the call does not undo it.
+    /// Restores a deleted or replaced file, or those of a folder. A folder that was deleted as a whole gets what it held then. What a
+    /// restored file replaces can be restored in turn. For a folder, or with `since`, repeating the call does not undo it.
     ///
     /// # Errors
     /// `NotFound` or the error of a request. The report has the failures of single files.
@@ -71,11 +74,13 @@ impl Files {
             .is_some_and(|first| first.entry.id == id && first.entry.kind != Kind::Folder);
         versions
             .retain(|version| (version.entry.id == id && version.entry.kind != Kind::Folder) == is_single);
-        versions.retain(|version| is_single || !version.is_moved);
-        if versions.is_empty() {
-            return Err(ClientError::NotFound(format!(
+        let not_found = || {
+            ClientError::NotFound(format!(
                 "there is no such deleted version of a file or folder {id}"
-            )));
+            ))
+        };
+        if versions.is_empty() {
+            return Err(not_found());
         }
         let root = if is_single { id.to_owned() } else { prefix_of(id) };
         let mut existing = BTreeMap::new();
@@ -90,10 +95,22 @@ impl Files {
                 break;
             }
         }
+        let mut report = Report::default();
+        if !is_single {
+            versions = for_folder(versions, &existing);
+            let earlier = leave_out_earlier_deletions(&mut versions, &root, &existing);
+            if earlier > 0 {
+                report.notices.push(format!(
+                    "files that were deleted before the folder stay deleted: {earlier}; to restore those too, repeat the command"
+                ));
+            }
+            if versions.is_empty() {
+                return Err(not_found());
+            }
+        }
         let mut taken = Taken::around(&transfer.api, &[root]).await?;
         taken.ids.extend(existing.keys().cloned());
 
-        let mut report = Report::default();
         let mut results = Vec::new();
         let mut due = Vec::new();
         for version in versions {
@@ -148,8 +165,72 @@ struct DeletedVersion {
     token: String,
     /// In Unix milliseconds.
     created_at: i64,
+    deleted_at: i64,
+    named_since: i64,
     is_moved: bool,
+    is_superseded: bool,
+    /// The prefix of the folder that was deleted as a whole; empty if there was none.
+    deleted_with: String,
     entry: Entry,
+    /// The last earlier version with its id that was deleted, and neither replaced nor moved away.
+    deleted_before: Option<Box<Self>>,
+}
+
+/// Replaces the versions of files that were moved away by the deleted files that they hide. The latest comes first.
+fn for_folder(
+    versions: Vec<DeletedVersion>,
+    existing: &BTreeMap<String, CurrentFile>,
+) -> Vec<DeletedVersion> {
+    let mut chosen = Vec::new();
+    for version in versions {
+        let exists = existing.contains_key(&version.entry.id);
+        if !version.is_moved && (exists || !version.is_superseded) {
+            chosen.push(version);
+        } else if !exists {
+            chosen.extend(version.deleted_before.map(|deleted| *deleted));
+        }
+    }
+    chosen.sort_by(|one, other| other.token.cmp(&one.token));
+    chosen
+}
+
+/// If a folder was deleted, drops the files that it no longer held then, and returns their number. The latest version comes first.
+fn leave_out_earlier_deletions(
+    versions: &mut Vec<DeletedVersion>,
+    prefix: &str,
+    existing: &BTreeMap<String, CurrentFile>,
+) -> usize {
+    let is_missing = |version: &DeletedVersion| !existing.contains_key(&version.entry.id);
+    let is_with_folder = |version: &DeletedVersion| {
+        !version.deleted_with.is_empty() && prefix.starts_with(&version.deleted_with)
+    };
+    let Some(latest) = versions.iter().find(|version| is_missing(version)) else {
+        return 0;
+    };
+    let is_announced = is_with_folder(latest);
+    if !is_announced && !existing.is_empty() {
+        return 0;
+    }
+    // What ended before this time belongs to an earlier deletion.
+    let mut limit = latest.deleted_at;
+    let mut earlier = 0;
+    versions.retain(|version| {
+        if !is_missing(version) {
+            return true;
+        }
+        if version.deleted_at < limit || is_announced && !is_with_folder(version) {
+            earlier += usize::from(version.entry.kind != Kind::Folder);
+            return false;
+        }
+        // An interrupted deletion may be completed at any time, but an earlier folder with this name ended before its files began.
+        limit = if is_announced {
+            limit.min(version.named_since)
+        } else {
+            version.deleted_at.saturating_sub(MAX_PAUSE_MILLIS)
+        };
+        true
+    });
+    earlier
 }
 
 impl DeletedVersion {
@@ -177,8 +258,13 @@ impl Transfer {
         let mut all_deleted = listed.items();
         while let Some(deleted) = all_deleted.try_next().await? {
             let file = deleted.file.unwrap_or_default();
-            let version = DeletedVersion {
+            let mut version = DeletedVersion {
                 token: deleted.version,
+                deleted_at: deleted.deleted_at_millis,
+                named_since: deleted.named_since_millis,
+                is_superseded: deleted.is_superseded,
+                deleted_with: deleted.deleted_with,
+                deleted_before: None,
                 is_moved: deleted.is_moved,
                 created_at: file.created_at_millis,
                 entry: Entry::of(file),
@@ -187,9 +273,16 @@ impl Transfer {
                 Some(wanted) => version.entry.id == id && version.token == *wanted,
                 None => version.entry.id == id || version.entry.id.starts_with(&prefix),
             };
-            if is_meant {
-                chosen.insert(version.entry.id.clone(), version);
+            if !is_meant {
+                continue;
             }
+            if let Some(mut previous) = chosen.remove(&version.entry.id) {
+                version.deleted_before = previous.deleted_before.take();
+                if !previous.is_moved && !previous.is_superseded {
+                    version.deleted_before = Some(Box::new(previous));
+                }
+            }
+            chosen.insert(version.entry.id.clone(), version);
         }
         let mut versions: Vec<DeletedVersion> = chosen.into_values().collect();
         versions.sort_by(|one, other| one.token.cmp(&other.token));

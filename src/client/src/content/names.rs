@@ -6,6 +6,8 @@
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 
+use unicode_normalization::UnicodeNormalization as _;
+
 const QUOTE: char = '‛';
 
 /// Returns the text for a name or a path.
@@ -41,6 +43,31 @@ pub fn unescape(text: &str) -> OsString {
     }
     let name = OsString::from_vec(bytes);
     if escape(&name) == text { name } else { text.into() }
+}
+
+/// Returns the form (NFC) that a name shares with all that look equal. Keyboards write an accented letter as one character, and
+/// macOS as two.
+pub(crate) fn composed(name: &str) -> String {
+    if name.is_ascii() {
+        return name.to_owned();
+    }
+    name.nfc().collect()
+}
+
+/// Returns the composed and the decomposed form of a name, as far as they differ from it.
+pub(crate) fn other_forms(name: &str) -> Vec<String> {
+    if name.is_ascii() {
+        return Vec::new();
+    }
+    let mut forms = vec![composed(name), name.nfd().collect()];
+    forms.dedup();
+    forms.retain(|form| form != name);
+    forms
+}
+
+/// Returns true if another name can look like this one.
+pub fn has_other_forms(name: &str) -> bool {
+    !other_forms(name).is_empty()
 }
 
 /// Returns the byte whose escaped form a text starts with.

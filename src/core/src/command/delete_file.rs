@@ -84,6 +84,27 @@ impl DeleteFileIf {
     }
 }
 
+/// Deletes a file as a part of a whole folder. A restore of the folder then tells it from the files that were deleted before.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeleteWithFolder {
+    /// The deletion.
+    pub deletion: DeleteFile,
+    /// See [`Provenance::deleted_levels`](crate::row::Provenance::deleted_levels).
+    pub levels: u32,
+}
+
+impl DeleteWithFolder {
+    pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
+        let mut effects = self.deletion.decide(id, view, context)?;
+        for mutation in &mut effects.mutations {
+            if let Mutation::PutFile(_, version) = mutation {
+                version.provenance.deleted_levels = self.levels;
+            }
+        }
+        Ok(effects)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::rejection::Rejection;

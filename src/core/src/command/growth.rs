@@ -20,6 +20,7 @@ impl Command {
             | Self::ExpireNodes(_)
             | Self::DeleteFile(_)
             | Self::DeleteFileIf(_)
+            | Self::DeleteWithFolder(_)
             | Self::UpdateChunkLocations(_)
             | Self::ReleaseChunks(_)
             | Self::ForgetExpired(_)

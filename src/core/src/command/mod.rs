@@ -51,7 +51,7 @@ pub use author::Author;
 pub use change_named_row::{ChangeNamedRow, NamedChange};
 pub use compose_file::{ComposeFile, Source, VouchedCopy, confirmed_copies};
 pub use delete_copies::DeleteCopies;
-pub use delete_file::{DeleteFile, DeleteFileIf};
+pub use delete_file::{DeleteFile, DeleteFileIf, DeleteWithFolder};
 pub use discard_files::DiscardFiles;
 pub use expire_nodes::ExpireNodes;
 pub use finish_drains::FinishDrains;
@@ -179,6 +179,9 @@ pub enum Command {
     /// Records the allowances of nodes, and the checks of their addresses.
     #[serde(rename = "RecordConnectivity@17")]
     RecordConnectivity(RecordConnectivity),
+    /// Deletes a file as a part of a whole folder.
+    #[serde(rename = "DeleteWithFolder@17")]
+    DeleteWithFolder(DeleteWithFolder),
     /// Deletes a remembered request.
     #[cfg(test)]
     #[serde(rename = "ForgetRequest@18")]
@@ -197,6 +200,7 @@ impl Command {
             Self::RegisterFile(command) => command.reads(),
             Self::DeleteFile(command) => command.reads(),
             Self::DeleteFileIf(command) => command.deletion.reads(),
+            Self::DeleteWithFolder(command) => command.deletion.reads(),
             Self::UpdateChunkLocations(command) => command.reads(),
             Self::ReleaseChunks(command) => command.reads(),
             Self::ForgetExpired(command) => command.reads(),
@@ -238,7 +242,7 @@ impl Command {
             Self::RecordHeartbeats(_) => "record_heartbeats",
             Self::ExpireNodes(_) => "expire_nodes",
             Self::RegisterFile(_) => "register_file",
-            Self::DeleteFile(_) | Self::DeleteFileIf(_) => "delete_file",
+            Self::DeleteFile(_) | Self::DeleteFileIf(_) | Self::DeleteWithFolder(_) => "delete_file",
             Self::UpdateChunkLocations(_) => "update_chunk_locations",
             Self::ReleaseChunks(_) => "release_chunks",
             Self::ForgetExpired(_) => "forget_expired",
@@ -300,6 +304,7 @@ impl Command {
             Self::RegisterFile(command) => command.decide(id, view, context),
             Self::DeleteFile(command) => command.decide(id, view, context),
             Self::DeleteFileIf(command) => command.decide(id, view, context),
+            Self::DeleteWithFolder(command) => command.decide(id, view, context),
             Self::UpdateChunkLocations(command) => command.decide(view, context),
             Self::ReleaseChunks(command) => command.decide(view, context),
             Self::ForgetExpired(command) => Ok(command.decide(view, context)),

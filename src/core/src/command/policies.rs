@@ -89,6 +89,9 @@ impl ChangePolicy {
         if context.records_history() && !row.ignores_slash && Policies::spellings(&self.prefix).len() > 1 {
             (row.ignores_slash, row.pending) = (true, Some(id));
         }
+        if context.ignores_unicode_forms() && !row.ignores_form && policies.may_ignore_form(&self.prefix) {
+            (row.ignores_form, row.pending) = (true, Some(id));
+        }
         let mut after = view.clone();
         after.policies.0.insert(self.prefix.clone(), row);
         if context.records_history() {
@@ -191,5 +194,63 @@ impl ApplyPolicies {
             }
         }
         draft.finish(Response::PoliciesChanged)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ApplyPolicies, ChangePolicy};
+    use crate::command::Command;
+    use crate::encoding::Version;
+    use crate::row::{Policies, Publicity};
+    use crate::testing::{NewFile, World, delete};
+    use crate::units::ByteSize;
+
+    const TYPED: &str = "\u{e4}\u{e4}\u{e4}/";
+    const FROM_MAC: &str = "a\u{308}a\u{308}a\u{308}/";
+
+    fn set(world: &mut World, prefix: &str, public: Publicity) -> Policies {
+        let change = ChangePolicy {
+            prefix: prefix.to_owned(),
+            public: Some(Some(public)),
+            quota: Some(Some(ByteSize::new(1 << 30))),
+            ..ChangePolicy::default()
+        };
+        world.apply(Command::ChangePolicy(change)).unwrap();
+        let pass = ApplyPolicies {
+            files: world.model().files().keys().cloned().collect(),
+            finished: Some((prefix.to_owned(), world.last_id())),
+        };
+        world.apply(Command::ApplyPolicies(pass)).unwrap();
+        world.model().view(&ChangePolicy::reads()).policies
+    }
+
+    #[test]
+    fn policy_covers_and_counts_the_other_form_from_data_version_17_on() {
+        for (version, files) in [(Version(16), 0), (Version::UNICODE_FORMS, 1)] {
+            let mut world = World::with_nodes(["n1"]);
+            world.set_version(version);
+            let [early, late] = ["early", "late"].map(|name| format!("{FROM_MAC}{name}"));
+            world.apply(NewFile::new(&early, ["a"]).on(["n1"])).unwrap();
+            assert_eq!(set(&mut world, TYPED, Publicity::On).usage(TYPED).0, files);
+            let counted = |world: &World| world.model().view(&ChangePolicy::reads()).policies.usage(TYPED).0;
+            world.apply(NewFile::new(&late, ["b"]).on(["n1"])).unwrap();
+            assert_eq!(counted(&world), 2 * files);
+            world.apply(delete(&early)).unwrap();
+            assert_eq!(counted(&world), files);
+        }
+    }
+
+    #[test]
+    fn inner_policy_wins_although_its_form_has_fewer_bytes() {
+        let mut world = World::with_nodes(["n1"]);
+        let file = format!("{FROM_MAC}x/plan");
+        world.apply(NewFile::new(&file, ["a"]).on(["n1"])).unwrap();
+        let inner = format!("{TYPED}x/");
+        set(&mut world, FROM_MAC, Publicity::On);
+        let policies = set(&mut world, &inner, Publicity::Off);
+        assert_eq!(policies.publicity(&file.as_str().into()), Publicity::Off);
+        assert_eq!([FROM_MAC, &inner].map(|prefix| policies.usage(prefix).0), [0, 1]);
+        assert_eq!(policies.spelling_of(TYPED), FROM_MAC);
     }
 }

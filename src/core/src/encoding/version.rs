@@ -40,6 +40,11 @@ impl Version {
     /// First version in which heartbeats change the allowance of a node, and the checks of its addresses.
     pub const CONNECTIVITY: Self = Self(17);
 
+    /// First version in which a file knows its earlier name, and a version the folder that it was deleted with.
+    pub const RENAMES: Self = Self(17);
+    /// First version in which policies cover all Unicode forms of their prefixes.
+    pub const UNICODE_FORMS: Self = Self(17);
+
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(17);
     /// The next version, which only tests support.

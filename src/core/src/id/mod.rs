@@ -3,6 +3,7 @@
 //! Ids that clients choose are text. Clones share one allocation in memory; the log and stored rows contain a packed
 //! form (see `packed`). The service, not the rules, limits the length of ids.
 
+pub(crate) mod form;
 mod packed;
 mod positions;
 mod previous;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{AppliedPolicies, ChunkRow, Metadata};
-use crate::id::{ChunkId, ContentHash, NodeId};
+use crate::id::{ChunkId, ContentHash, FileId, NodeId};
 use crate::units::{ByteSize, Timestamp};
 
 /// A file in any [`Stage`](crate::id::Stage).
@@ -62,6 +62,22 @@ pub struct Provenance {
     /// Of a deleted version: how it ended.
     #[serde(default, rename = "fate@15")]
     pub fate: Fate,
+    /// The move that gave this version its id. Later versions do not repeat it.
+    #[serde(default, rename = "moved_from@17")]
+    pub moved_from: Option<Box<MovedFrom>>,
+    /// Of a version that was deleted with a whole folder: 1 if that is its own folder, 2 for the one around it, and so on.
+    /// Otherwise 0. Unlike the folder's id, this stays true after a rename.
+    #[serde(default, rename = "deleted_levels@17")]
+    pub deleted_levels: u32,
+}
+
+/// The id that a file had before a move.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MovedFrom {
+    /// The earlier id.
+    pub id: FileId,
+    /// Time of the move.
+    pub at: Timestamp,
 }
 
 /// How a version that is no longer current has ended.
@@ -210,6 +226,7 @@ impl FileRow {
             provenance: Provenance {
                 restored_at: self.provenance.restored_at,
                 named_since: self.provenance.named_since,
+                moved_from: self.provenance.moved_from.clone(),
                 fate: Fate::Purged,
                 ..Provenance::default()
             },

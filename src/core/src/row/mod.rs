@@ -47,7 +47,9 @@ pub use connectivity::Connectivity;
 pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
-pub use file::{Attributes, Fate, FileChunk, FileKind, FileRow, Provenance, content_size, is_encrypted};
+pub use file::{
+    Attributes, Fate, FileChunk, FileKind, FileRow, MovedFrom, Provenance, content_size, is_encrypted,
+};
 pub use history::History;
 pub use knowledge::{KeptBackup, Knowledge};
 pub use link::{DropRoom, Link, LinkOperation, LinkRow};

@@ -1,11 +1,13 @@
 //! Policies: settings for the files whose ids start with a prefix.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
 use super::{FileKind, FileRow, is_encrypted};
+use crate::id::form::{common_start, composed};
 use crate::id::{FileId, RequestId};
 use crate::rejection::Rejection;
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -106,6 +108,9 @@ pub struct PolicyRow {
     /// Protects current files from a recent change.
     #[serde(default, rename = "file_reprieve@15")]
     pub file_reprieve: Option<Reprieve>,
+    /// It covers the ids that look like its prefix, whichever Unicode form their accents have.
+    #[serde(default, rename = "ignores_form@17")]
+    pub ignores_form: bool,
 }
 
 /// What existed before a lifetime was shortened keeps the old one for a while, so that the change can be taken back.
@@ -160,10 +165,25 @@ impl PolicyRow {
             forgotten_until: Timestamp::EPOCH,
             version_reprieve: None,
             file_reprieve: None,
+            ignores_form: false,
+        }
+    }
+
+    /// Returns a prefix or an id in the form in which this policy compares them.
+    fn compared<'t>(&self, text: &'t str) -> Cow<'t, str> {
+        if self.ignores_form {
+            composed(text)
+        } else {
+            Cow::Borrowed(text)
         }
     }
 
     fn covers(&self, prefix: &str, id: &str) -> bool {
+        self.covers_bytes(prefix, id)
+            || self.ignores_form && !id.is_ascii() && self.covers_bytes(&composed(prefix), &composed(id))
+    }
+
+    fn covers_bytes(&self, prefix: &str, id: &str) -> bool {
         id.starts_with(prefix) || self.ignores_slash && without_slash(id).starts_with(without_slash(prefix))
     }
 
@@ -190,10 +210,19 @@ impl Policies {
                         .filter(|(prefix, row)| row.covers(prefix, id)),
                 );
             }
+            // The order of bytes does not lead to another form of a prefix.
+            if !id.is_ascii() {
+                let all = self.0.iter();
+                covering.extend(all.filter(|(prefix, row)| row.ignores_form && row.covers(prefix, id)));
+            }
         }
         let has_quota = |(_, row): &(&String, &PolicyRow)| row.settings.quota.is_some();
         let mut selected = covering.clone();
-        for (outer, _) in covering.into_iter().filter(has_quota) {
+        for (outer, row) in covering.into_iter().filter(has_quota) {
+            if row.ignores_form {
+                let quotas = self.0.iter().filter(has_quota);
+                selected.extend(quotas.filter(|(inner, _)| row.covers(outer, inner)));
+            }
             for start in [without_slash(outer), &format!("/{}", without_slash(outer))] {
                 let following = self.0.range::<str, _>((Bound::Included(start), Bound::Unbounded));
                 selected.extend(
@@ -247,18 +276,50 @@ impl Policies {
             .iter()
             .filter(|(prefix, row)| row.covers(prefix, start))
             .collect();
-        found.sort_by_key(|(prefix, _)| without_slash(prefix).len());
+        if found.iter().any(|(_, row)| row.ignores_form) {
+            // An outer prefix with decomposed accents can have more bytes than an inner one.
+            found.sort_by_key(|(prefix, _)| composed(without_slash(prefix)).len());
+        } else {
+            found.sort_by_key(|(prefix, _)| without_slash(prefix).len());
+        }
         found.into_iter().rev()
     }
 
     /// Returns the policies whose prefixes have this start, in either spelling.
     pub(crate) fn below<'p>(&'p self, start: &'p str) -> impl Iterator<Item = (&'p String, &'p PolicyRow)> {
-        self.0
-            .iter()
-            .filter(move |(prefix, _)| without_slash(prefix).starts_with(without_slash(start)))
+        let start = without_slash(start);
+        self.0.iter().filter(move |(prefix, row)| {
+            let prefix = without_slash(prefix);
+            prefix.starts_with(start) || row.compared(prefix).starts_with(&*row.compared(start))
+        })
     }
 
-    /// Returns the starts of the ids that a policy with this prefix can cover.
+    /// Returns the starts of all ids that a policy with this prefix can cover. Other ids may have them too.
+    pub fn searched_starts(prefix: &str) -> Vec<String> {
+        let bare = without_slash(prefix);
+        match common_start(bare) {
+            start if start == bare => Self::spellings(prefix),
+            start if start.starts_with('/') => vec!["/".to_owned()],
+            start => Self::spellings(start),
+        }
+    }
+
+    /// Returns the other policy whose prefix looks like this one.
+    fn look_alike(&self, prefix: &str) -> Option<&String> {
+        let bare = without_slash(prefix);
+        let form = composed(bare);
+        self.0.keys().find(|other| {
+            let other = without_slash(other);
+            other != bare && composed(other) == form
+        })
+    }
+
+    /// Returns true if the policy with this prefix may cover other forms of it. Two that look equal keep their own files.
+    pub fn may_ignore_form(&self, prefix: &str) -> bool {
+        !prefix.is_ascii() && self.look_alike(prefix).is_none()
+    }
+
+    /// Returns a prefix with and without a leading slash.
     pub fn spellings(prefix: &str) -> Vec<String> {
         match without_slash(prefix) {
             bare if bare.is_empty() || bare.starts_with('/') => vec![prefix.to_owned()],
@@ -275,6 +336,7 @@ impl Policies {
         };
         let mut all = [prefix.to_owned()].into_iter().chain(spellings);
         all.find(|spelling| self.0.contains_key(spelling))
+            .or_else(|| self.look_alike(prefix).cloned())
             .unwrap_or_else(|| prefix.to_owned())
     }
 
@@ -349,15 +411,16 @@ impl Policies {
         let is_inner = |(other, row): &(&String, &PolicyRow)| {
             row.settings.quota.is_some()
                 && own.covers(prefix, other)
-                && (without_slash(other), other.as_str()) > (without_slash(prefix), prefix)
+                && (own.compared(without_slash(other)), other.as_str())
+                    > (own.compared(without_slash(prefix)), prefix)
         };
         let mut inner: Vec<_> = self.0.iter().filter(is_inner).collect();
         inner.sort_by_key(|(other, row)| {
-            if row.ignores_slash {
+            row.compared(if row.ignores_slash {
                 without_slash(other)
             } else {
                 other.as_str()
-            }
+            })
         });
         let (mut files, mut bytes, mut last) = (own.files, own.bytes, None::<(&String, &PolicyRow)>);
         for (other, row) in inner {
@@ -411,7 +474,24 @@ mod tests {
     #[test]
     fn selected_policies_give_the_same_answers_as_all() {
         let texts = [
-            "", "/", "//", "a", "/a", "//a", "a/", "/a/", "a/b", "/a/b/", "ab", "b", "é", "è", "/éa",
+            "",
+            "/",
+            "//",
+            "a",
+            "/a",
+            "//a",
+            "a/",
+            "/a/",
+            "a/b",
+            "/a/b/",
+            "ab",
+            "b",
+            "é",
+            "è",
+            "/éa",
+            "e\u{301}",
+            "e\u{301}a/",
+            "/e\u{300}b",
         ];
         for seed in 0..500_u32 {
             let mut all = Policies::default();
@@ -423,6 +503,7 @@ mod tests {
                 let mut row = PolicyRow::new(RequestId::from_bytes([number; 16]));
                 row.settings.quota = (bits & 1 == 0).then_some(ByteSize::ZERO);
                 (row.ignores_slash, row.is_counted, row.bytes) = (bits & 2 == 0, true, 1 << (20 - number));
+                row.ignores_form = bits & 8 == 0 && !prefix.is_ascii();
                 all.0.extend((bits & 4 == 0).then(|| (prefix.to_owned(), row)));
             }
             for file in texts.map(|start| FileId::from(format!("{start}x"))) {

@@ -5,12 +5,12 @@ use zephyrfs_core::Command::ChangeNamedRow as ChangeToken;
 use zephyrfs_core::command::{
     AbandonTasks, ApplyPolicies, AssignReplicas, AssignVerifications, Author, BeginUpload, ChangeNamedRow,
     ChangePolicy, ChunkPlan, ComposeFile, ConnectivityReport, CopyPlan, DeleteCopies, DeleteFile,
-    DeleteFileIf, DiscardFiles, ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas, Heartbeat,
-    HeldChunk, Lifetimes, LocationChange, NamedChange, NodeStateChange, PromoteFile, RecordConnectivity,
-    RecordHeartbeats, RecordInventory, RecordKnowledge, RecordVerifications, RegisterFile, RegisterNode,
-    ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions, SetNodeState, Source,
-    StartDeletions, TaskRef, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, UpdateCluster,
-    Verification, VerificationPlan, WriteOffNodes,
+    DeleteFileIf, DeleteWithFolder, DiscardFiles, ExpireNodes, FinishDrains, ForgetExpired, ForgetReplicas,
+    Heartbeat, HeldChunk, Lifetimes, LocationChange, NamedChange, NodeStateChange, PromoteFile,
+    RecordConnectivity, RecordHeartbeats, RecordInventory, RecordKnowledge, RecordVerifications,
+    RegisterFile, RegisterNode, ReleaseChunks, RenewTasks, ReportOrder, ReviewDisks, RevokeDeletions,
+    SetNodeState, Source, StartDeletions, TaskRef, TrimCopies, TrimPlan, UnregisterNode,
+    UpdateChunkLocations, UpdateCluster, Verification, VerificationPlan, WriteOffNodes,
 };
 use zephyrfs_core::row::route::Check;
 use zephyrfs_core::row::stored::StoredKind;
@@ -263,6 +263,17 @@ golden!(commands, "command", Command {
             },
         }).into(),
     }),
+    Command::DeleteWithFolder(_) => Command::DeleteWithFolder(DeleteWithFolder {
+        deletion: DeleteFile { file: "a/b".into(), keep_for: Millis::new(3) },
+        levels: 2,
+    }),
+});
+
+golden!(restores_of_earlier_names, "restore_17", ComposeFile {
+    ComposeFile { .. } => ComposeFile {
+        restores_earlier_name: true,
+        ..ComposeFile::new(vec![Source::new("a".into())], "b".into(), Millis::new(3))
+    },
 });
 
 golden!(compositions_that_keep, "composition_16", ComposeFile {

@@ -310,6 +310,18 @@ golden!(conditions, "condition", Provenance {
     },
 });
 
+golden!(moves, "move_17", Provenance {
+    Provenance { .. } => Provenance {
+        moved_from: Some(Box::new(zephyrfs_core::row::MovedFrom { id: "a".into(), at: time(1) })),
+        deleted_levels: 2,
+        ..Provenance::default()
+    },
+});
+
+golden!(policies_that_ignore_forms, "policy_form_17", PolicyRow {
+    PolicyRow { .. } => PolicyRow { ignores_form: true, ..PolicyRow::new(request()) },
+});
+
 golden!(fates, "fate", Fate {
     Fate::Removed => Fate::Removed,
     Fate::Moved => Fate::Moved,

@@ -21,10 +21,10 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, Uri};
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::OwnedSemaphorePermit;
 use zephyrfs_client::api::FolderQuery;
-use zephyrfs_client::proxy::{Caller, Clash, Condition, NameRules, is_encrypted};
+use zephyrfs_client::proxy::{Caller, Clash, Condition, NameRules, has_other_forms, is_encrypted};
 use zephyrfs_client::{Api, ClientError};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSummary};
 
@@ -133,10 +133,31 @@ impl CallerFiles {
     /// Refuses an id that the rules of an interface do not permit for a new entry.
     async fn check_name(&self, id: &str, rules: NameRules) -> Result<()> {
         check_spelling(id, rules)?;
+        self.refuse_look_alike(id, rules).await?;
         match self.find_clash(id, rules).await? {
             Some(clash) => Err(clash.into()),
             None => Ok(()),
         }
+    }
+
+    /// Returns the stored spelling of an id, if the rules of an interface do not permit another one.
+    pub(crate) async fn find_look_alike(&self, id: &str, rules: NameRules) -> Result<Option<String>> {
+        if !has_other_forms(id) {
+            return Ok(None);
+        }
+        self.look_up(Box::pin(rules.find_look_alike(&self.api(), id)))
+            .await
+    }
+
+    /// Refuses an id that would add a name which looks like a stored one.
+    pub(crate) async fn refuse_look_alike(&self, id: &str, rules: NameRules) -> Result<()> {
+        let Some(stored) = self.find_look_alike(id, rules).await? else {
+            return Ok(());
+        };
+        Code::OperationAborted.fail(format!(
+            "a stored name looks the same, but its accents are encoded differently, as macOS does; use the id {}",
+            utf8_percent_encode(&stored, PATH)
+        ))
     }
 
     /// Returns the stored entry that would make one name both a file and a folder.
@@ -174,9 +195,22 @@ impl CallerFiles {
     }
 
     pub(crate) async fn delete(&self, id: &str, conditions: &Conditions) -> Result<()> {
+        self.delete_with(id, None, conditions).await
+    }
+
+    /// Deletes a file. With `folder`, the caller is deleting that whole folder.
+    pub(crate) async fn delete_with(
+        &self,
+        id: &str,
+        folder: Option<&str>,
+        conditions: &Conditions,
+    ) -> Result<()> {
         let api = self.api();
         let deletion = match self.write_condition(id, conditions).await? {
-            Condition::Any => api.delete_file(id),
+            Condition::Any => match folder {
+                Some(folder) => api.delete_with_folder(id, folder),
+                None => api.delete_file(id),
+            },
             Condition::Hash(hash) if !hash.is_empty() => {
                 api.delete_file_with_hash(id, &hash).map_err(Failure::internal)?
             }

@@ -208,6 +208,14 @@ async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         return Code::InvalidArgument.fail("only the id of a folder ends with a slash");
     }
     check_spelling(&to, NameRules::BROWSER)?;
+    // A move to its own look-alike corrects the spelling of a name.
+    if files
+        .find_look_alike(&to, NameRules::BROWSER)
+        .await?
+        .is_some_and(|stored| stored != id)
+    {
+        files.refuse_look_alike(&to, NameRules::BROWSER).await?;
+    }
     // A file may move into a new folder that takes its name.
     if let Some(clash) = files.find_clash(&to, NameRules::BROWSER).await?
         && (clash.stored() != id || id.ends_with('/'))
@@ -254,6 +262,7 @@ async fn copy(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -
     // The old id may have a spelling that only other interfaces permit.
     if copy.to != copy.id {
         check_spelling(&copy.to, NameRules::BROWSER)?;
+        files.refuse_look_alike(&copy.to, NameRules::BROWSER).await?;
     }
     if let Some(clash) = files.find_clash(&copy.to, NameRules::BROWSER).await? {
         return Err(clash.into());

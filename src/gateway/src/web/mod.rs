@@ -80,7 +80,10 @@ fn routes() -> RouteTable {
         write(Method::PUT).with(Place::Query, &["modified"]),
         put(store_file),
     )
-    .add(write(Method::DELETE), delete(delete_file))
+    .add(
+        write(Method::DELETE).with(Place::Query, &["with_folder"]),
+        delete(delete_file),
+    )
 }
 
 async fn check_host(State(gateway): State<Arc<Gateway>>, request: Request) -> Result<Request> {
@@ -134,17 +137,28 @@ async fn read_file(
         (Some(moment), "") => Revision::At(moment),
         (Some(_), _) => return Code::InvalidArgument.fail("give either `at` or `version`"),
     };
-    let (files, object) = match revision {
+    let opened = match revision {
         Revision::Current if !has_link && !request.headers.contains_key("authorization") => {
-            files.open_without_credentials(&id, &request).await?
+            files.clone().open_without_credentials(&id, &request).await
         }
-        Revision::Current if !has_link => files.open_own_or_public(&id, &request).await?,
-        _ => {
-            let object = files.open(&id, revision).await?;
-            visitor.confirm_file(&object).await?;
+        Revision::Current if !has_link => files.open_own_or_public(&id, &request).await,
+        _ => files
+            .open(&id, revision)
+            .await
+            .map(|object| (files.clone(), object)),
+    };
+    let (files, object) = match opened {
+        Err(missing) if missing.code == Code::NoSuchKey && !has_link => {
+            // Visitors may not search, and a failure of the search says less than the missing file.
+            let Ok(Some(stored)) = files.find_look_alike(&id, NameRules::BROWSER).await else {
+                return Err(missing);
+            };
+            let object = files.open(&stored, revision).await?;
             (files, object)
         }
+        opened => opened?,
     };
+    visitor.confirm_file(&object).await?;
     if id.ends_with('/') && object.digests.size == 0 {
         return Code::InvalidArgument
             .fail("this is a folder; list it with /api/folder?delimiter=/&prefix=ID");
@@ -184,7 +198,9 @@ async fn delete_file(
         version: "",
     };
     let files = Visitor::admit(&gateway, &request, &grant).await?.files;
-    files.delete(&id, &Conditions::of(&request.headers, "")).await?;
+    let folder = query_of(&request.uri).remove("with_folder");
+    let conditions = Conditions::of(&request.headers, "");
+    files.delete_with(&id, folder.as_deref(), &conditions).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -210,6 +226,8 @@ async fn store_file(
             .fail("an id that ends with a slash is a folder; add the name of the file");
     }
     check_spelling(&id, NameRules::BROWSER)?;
+    // The checks of a small upload do not include this one.
+    files.refuse_look_alike(&id, NameRules::BROWSER).await?;
     let conditions = Conditions::of(&request.headers, "");
     // Unlike S3 clients, a browser or `curl -T` does not mean to remove what it leaves out.
     ending.merges_metadata = true;

@@ -182,6 +182,7 @@ async fn free_id(files: &CallerFiles, folder: &str, name: &str) -> Result<String
             .is_some_and(|file| file.file_id == id);
         if !is_arriving
             && files.summary(&id).await?.is_none()
+            && files.find_look_alike(&id, NameRules::BROWSER).await?.is_none()
             && files.find_clash(&id, NameRules::BROWSER).await?.is_none()
         {
             return Ok(id);

@@ -341,11 +341,17 @@ impl Selection {
                 .file_policies
                 .iter()
                 .flat_map(|file| ["\n", file.parts().0.trim_start_matches('/')]);
-            let lines = self.bind(lines.collect::<String>().replace('\0', "\n"))?;
+            let lines = lines.collect::<String>().replace('\0', "\n");
+            let has_other_forms = !lines.is_ascii();
+            let lines = self.bind(lines)?;
             sql += &format!(
                 " WHERE ltrim(prefix, '/') ^@ ANY(ARRAY(\
                  SELECT ltrim(prefix, '/') FROM policies WHERE strpos({lines}, chr(10) || ltrim(prefix, '/')) > 0))"
             );
+            // Only the rules compare Unicode forms, because the tables of the server may differ.
+            if has_other_forms {
+                sql += " OR prefix ~ '[^ -~]'";
+            }
         }
         self.parts.push((Part::Policies, sql));
         Ok(())

@@ -32,7 +32,8 @@ pub(super) fn write_policies(
         })
     };
     for ((prefix, old), new) in before.0.iter().zip(after.0.values()) {
-        if !is_affected(prefix) || rows.get(prefix) == Some(&None) {
+        // An inner prefix may have another Unicode form.
+        if !(old.ignores_form || is_affected(prefix)) || rows.get(prefix) == Some(&None) {
             continue;
         }
         let added = loaded.added_usage.get(prefix).copied().unwrap_or_default();

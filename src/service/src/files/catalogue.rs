@@ -1,6 +1,7 @@
 //! Queries and deletion of files.
 
-use zephyrfs_core::command::{DeleteFile, DeleteFileIf};
+use zephyrfs_core::command::{DeleteFile, DeleteFileIf, DeleteWithFolder};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
 use zephyrfs_core::row::{Fate, FileChunk, FileKind, FileRow};
@@ -134,7 +135,22 @@ impl Files {
         expected_hash: Option<String>,
         context: RequestContext,
     ) -> Result<At<()>, ServiceError> {
+        self.delete_file_with(file_id, expected_hash, None, context).await
+    }
+
+    /// Deletes a file like [`Self::delete_file_if`]. With `folder`, the caller is deleting that whole folder.
+    ///
+    /// # Errors
+    /// As [`Self::delete_file_if`].
+    pub async fn delete_file_with(
+        &self,
+        file_id: String,
+        expected_hash: Option<String>,
+        folder: Option<String>,
+        context: RequestContext,
+    ) -> Result<At<()>, ServiceError> {
         let file: FileId = validate::id(&self.base.limits.for_files(), "file_id", file_id)?;
+        let levels = folder.map(|folder| levels_up_to(&folder, &file)).transpose()?;
         context.scope.check_file(&file)?;
         let fingerprint = Fingerprinter::of("delete_file").text(file.as_str());
         self.base.refresh_cluster_state().await?;
@@ -143,7 +159,13 @@ impl Files {
             keep_for: self.keep_for(),
         };
         let (fingerprint, command) = match expected_hash {
-            None => (fingerprint, Command::DeleteFile(deletion)),
+            None => match levels.filter(|_| self.base.has_version(Version::RENAMES)) {
+                Some(levels) => (
+                    fingerprint,
+                    Command::DeleteWithFolder(DeleteWithFolder { deletion, levels }),
+                ),
+                None => (fingerprint, Command::DeleteFile(deletion)),
+            },
             Some(hash) => {
                 let hash = ContentHash::from(validate::plain_text(
                     "expected_hash",
@@ -236,6 +258,14 @@ impl Files {
             index: index.unwrap_or_default(),
             value: Page { items, next },
         })
+    }
+}
+
+/// Returns the number of folders from that of a file up to `folder`, including both.
+fn levels_up_to(folder: &str, file: &FileId) -> Result<u32, ServiceError> {
+    match file.as_str().strip_prefix(folder) {
+        Some(rest) if folder.ends_with('/') => Ok(u32::try_from(rest.split('/').count()).unwrap_or(u32::MAX)),
+        _ => validate::invalid("with_folder", "must be the start of the file's id, up to a slash"),
     }
 }
 

@@ -7,7 +7,7 @@ use zephyrfs_core::row::is_encrypted;
 use zephyrfs_proto::rest::UploadChecks;
 
 use super::{FileListQuery, FileSummary, Files};
-use crate::base::{PageQuery, RequestContext, ServiceError};
+use crate::base::{ListPage, PageQuery, RequestContext, ServiceError};
 
 /// Each folder above a file costs a read, so the checks of deeper ones fail.
 const MAX_DEPTH: usize = 32;
@@ -82,8 +82,15 @@ impl Files {
             let sample = self
                 .first_entries(folder, UploadChecks::KEY_SAMPLE, false, context)
                 .await?;
-            if !sample.is_empty() {
-                let mut needed = sample.iter().filter_map(|one| key_id_of(one.file.hash.as_str()));
+            // The page had only folders and links. The client reads on.
+            if sample.items.is_empty() && sample.next_page_token.is_some() {
+                return Ok(false);
+            }
+            if !sample.items.is_empty() {
+                let mut needed = sample
+                    .items
+                    .iter()
+                    .filter_map(|one| key_id_of(one.file.hash.as_str()));
                 return Ok(needed.all(|needed| keys.iter().any(|key| key == needed)));
             }
         }
@@ -101,7 +108,7 @@ impl Files {
         prefix: &str,
         context: &RequestContext,
     ) -> Result<Option<FileSummary>, ServiceError> {
-        Ok(self.first_entries(prefix, 1, true, context).await?.pop())
+        Ok(self.first_entries(prefix, 1, true, context).await?.items.pop())
     }
 
     async fn first_entries(
@@ -110,7 +117,7 @@ impl Files {
         limit: usize,
         all_kinds: bool,
         context: &RequestContext,
-    ) -> Result<Vec<FileSummary>, ServiceError> {
+    ) -> Result<ListPage<FileSummary>, ServiceError> {
         let query = FileListQuery {
             prefix: prefix.to_owned(),
             page: PageQuery {
@@ -120,7 +127,7 @@ impl Files {
             all_kinds,
             with_updates: false,
         };
-        Ok(self.list_files(query, context.clone()).await?.value.items)
+        Ok(self.list_files(query, context.clone()).await?.value)
     }
 }
 

@@ -36,6 +36,13 @@ impl Files {
         let vouchers = std::mem::take(&mut request.vouchers);
         let mut command = self.composition(request)?;
         let idempotency = self.base.idempotency(&context, || fingerprint_of(&command))?;
+        let is_restore = command.is_restore();
+        for source in &mut command.sources {
+            if source.file.stage() == Stage::Deleted {
+                source.file = Box::pin(self.stored_version(source.file.clone(), &context)).await?;
+            }
+        }
+        command.restores_earlier_name = is_restore && !command.is_restore();
         self.access.authorize(&mut command, receipts, &context).await?;
         command.vouched = self.vouched_copies(&vouchers, &context).await?;
         if command.sources.len() > 1 {
@@ -50,7 +57,7 @@ impl Files {
                     .await?,
             );
         }
-        let (target, is_restore) = (command.target.clone(), command.is_restore());
+        let target = command.target.clone();
         let moved: Vec<FileId> = command
             .sources
             .iter()

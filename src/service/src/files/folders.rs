@@ -55,6 +55,8 @@ pub struct FolderEntry {
     pub safe_copies: u32,
     pub is_later: bool,
     pub follows_gap: bool,
+    /// The id that the list shows, if the file was renamed after the moment.
+    pub new_id: Option<FileId>,
 }
 
 /// A page that is being filled.
@@ -204,6 +206,7 @@ impl Lister<'_> {
                     safe_copies: 0,
                     is_later,
                     follows_gap,
+                    new_id: None,
                 });
             }
         }
@@ -229,7 +232,7 @@ impl Files {
     /// [`ServiceError`]; for a moment, `HistoryGone`.
     pub async fn list_folder(
         &self,
-        request: wire::ListFolderRequest,
+        mut request: wire::ListFolderRequest,
         mut context: RequestContext,
     ) -> Result<At<FolderPage>, ServiceError> {
         let _turn = self.base.search_turn(&context).await?;
@@ -245,6 +248,7 @@ impl Files {
             .await?
             .index;
         context.freshness = local_at(index);
+        let renaming = Box::pin(self.follow_renames(&mut request, &context)).await?;
         let mut lister = self.lister(&request)?;
         let only: Option<FileId> = request
             .exact
@@ -283,6 +287,9 @@ impl Files {
         }
         if request.with_copies && !page.items.is_empty() && !self.base.is_restoring(rules.cluster.as_ref()) {
             self.count_copies(&mut page.items, &rules, &context).await?;
+        }
+        if let Some(renaming) = renaming {
+            renaming.present(&mut page);
         }
         Ok(At { index, value: page })
     }

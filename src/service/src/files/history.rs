@@ -111,9 +111,11 @@ impl Files {
             } else {
                 (Stage::Deleted, version)
             };
-            return self
-                .details(self.staged_id(file.into(), stage, token)?, &context)
-                .await;
+            let mut staged = self.staged_id(file.into(), stage, token)?;
+            if stage == Stage::Deleted {
+                staged = Box::pin(self.stored_version(staged, &context)).await?;
+            }
+            return self.details(staged, &context).await;
         }
         let request = wire::ListFolderRequest {
             prefix: file.to_string(),

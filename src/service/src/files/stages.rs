@@ -13,6 +13,7 @@ use zephyrfs_proto::coordinator as wire;
 
 use super::Files;
 use super::catalogue::FileSummary;
+use super::renamed::ListedRow;
 use super::request::FileListQuery;
 use crate::base::{
     Fingerprinter, ListPage, RequestContext, Scope, ServiceError, decode_token_pair, encode_token_pair,
@@ -30,6 +31,19 @@ pub struct StagedFile {
     pub deleted_at: Option<Timestamp>,
     /// Earliest time at which it expires.
     pub expires_at: Timestamp,
+    /// The id under which a version ended, if its file was renamed later.
+    pub earlier_id: Option<String>,
+    /// The next version has replaced it.
+    pub is_superseded: bool,
+    /// The folder with which it was deleted.
+    pub deleted_with: Option<String>,
+}
+
+/// Returns the folder that was deleted together with a version of this id.
+fn deleted_with(id: &str, version: &FileRow) -> Option<String> {
+    let outer_levels = version.provenance.deleted_levels.checked_sub(1)?;
+    let (slash, _) = id.rmatch_indices('/').nth(outer_levels as usize)?;
+    Some(id[..=slash].to_owned())
 }
 
 impl Files {
@@ -101,23 +115,33 @@ impl Files {
         self.base.refresh_cluster_state().await?;
         let retention = Retention::new(&rules, self.lifetimes());
         // Last, because a page of large files must not stay in memory while other reads wait for the database.
-        let At { index, value: page } = self
-            .visible_files((stage, &prefix), after, limit, &context)
-            .await?;
-        let item = |(id, file): (FileId, FileRow)| StagedFile {
-            token: id.parts().1.to_owned(),
-            deleted_at: id.deleted_at(),
-            expires_at: retention.end(&id, &file).unwrap_or_default(),
-            file: FileSummary {
-                id: id.public(),
-                file,
-            },
+        let At { index, value: page } = if stage == Stage::Deleted {
+            Box::pin(self.versions_below(&prefix, after, limit, &context)).await?
+        } else {
+            self.stored_rows((stage, &prefix), after, limit, &context).await?
+        };
+        let item = |(id, listed): (FileId, ListedRow)| {
+            let (name, token) = id.parts();
+            // The policy of the name under which it is stored decides about its end.
+            let stored = FileId::from(listed.earlier_id.as_deref().unwrap_or(name)).staged(stage, token);
+            StagedFile {
+                token: token.to_owned(),
+                deleted_at: id.deleted_at(),
+                expires_at: retention.end(&stored, &listed.row).unwrap_or_default(),
+                earlier_id: listed.earlier_id,
+                is_superseded: listed.is_superseded,
+                deleted_with: deleted_with(name, &listed.row),
+                file: FileSummary {
+                    id: id.public(),
+                    file: listed.row,
+                },
+            }
         };
         let value = ListPage {
             items: page
                 .items
                 .into_iter()
-                .filter(|(_, file)| is_listed(file, with_updates))
+                .filter(|(_, listed)| is_listed(&listed.row, with_updates))
                 .map(item)
                 .collect(),
             next_page_token: page.next.map(|id| encode_token_pair(id.parts().0, id.parts().1)),
@@ -134,7 +158,22 @@ impl Files {
         request: wire::RestoreFileRequest,
         context: RequestContext,
     ) -> Result<At<FileOutcome>, ServiceError> {
-        let source = self.staged_id(request.file_id, Stage::Deleted, request.version)?;
+        let source = self.staged_id(request.file_id.clone(), Stage::Deleted, request.version.clone())?;
+        if Box::pin(self.stored_version(source.clone(), &context)).await? != source {
+            // The short form of the command cannot change the name.
+            let composition = wire::ComposeFileRequest {
+                file_id: request.file_id.clone(),
+                sources: vec![wire::FileSource {
+                    file_id: request.file_id,
+                    version: request.version,
+                    ..wire::FileSource::default()
+                }],
+                replaces: request.replaces,
+                copies: 1,
+                ..wire::ComposeFileRequest::default()
+            };
+            return Box::pin(self.compose_file(composition, context)).await;
+        }
         let author = self.access.author_for(&[&source], |_| false, &context).await?;
         let _turn = self.turns.take(0, &context).await?;
         self.promote((source, author), 1, request.replaces, &[], context)

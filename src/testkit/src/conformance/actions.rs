@@ -8,10 +8,10 @@ use proptest::prop_oneof;
 use proptest::sample::select;
 use zephyrfs_core::command::{
     AssignReplicas, Author, BeginUpload, ChangeNamedRow, ChangePolicy, ChunkPlan, Command,
-    ConnectivityReport, CopyPlan, DeleteFile, DeleteFileIf, FinishDrains, Heartbeat, HeldChunk,
-    LocationChange, NamedChange, NodeStateChange, RecordConnectivity, RecordHeartbeats, RecordInventory,
-    RegisterFile, RegisterNode, Repeat, ReportOrder, ReviewDisks, SetNodeState, UnregisterNode,
-    UpdateChunkLocations, UpdateCluster, WriteOffNodes,
+    ConnectivityReport, CopyPlan, DeleteFile, DeleteFileIf, DeleteWithFolder, FinishDrains, Heartbeat,
+    HeldChunk, LocationChange, NamedChange, NodeStateChange, RecordConnectivity, RecordHeartbeats,
+    RecordInventory, RegisterFile, RegisterNode, Repeat, ReportOrder, ReviewDisks, SetNodeState,
+    UnregisterNode, UpdateChunkLocations, UpdateCluster, WriteOffNodes,
 };
 use zephyrfs_core::envelope::Idempotency;
 use zephyrfs_core::id::{FileId, NodeId, Stage};
@@ -646,9 +646,10 @@ fn plan(number: usize, content: u8, index: u32, targets: Vec<u32>) -> ChunkPlan 
 }
 
 fn delete_file(file: impl Strategy<Value = FileId>) -> impl Strategy<Value = Action> {
-    (file, option::weighted(0.2, 0..2_u8), span()).prop_map(|(file, hash, keep_for)| {
+    (file, option::weighted(0.2, 0..2_u8), span(), 0..2_u32).prop_map(|(file, hash, keep_for, levels)| {
         let deletion = DeleteFile { file, keep_for };
         Action::Command(match hash {
+            None if levels > 0 => Command::DeleteWithFolder(DeleteWithFolder { deletion, levels }),
             None => Command::DeleteFile(deletion),
             Some(hash) => Command::DeleteFileIf(DeleteFileIf {
                 deletion,

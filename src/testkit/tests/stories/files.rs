@@ -26,21 +26,21 @@ const NAMES: [&str; 7] = ["d/a", "d/a.b", "d/ab", "d/s-", "d/s/a", "d/s/b", "d/t
 /// The length of each file, which determines its content.
 type Model = BTreeMap<String, usize>;
 
-async fn put(files: &Files, id: &str, length: usize) {
+pub(crate) async fn put(files: &Files, id: &str, length: usize) {
     files
         .put_bytes(id, vec![7; length].into(), &PutOptions::default())
         .await
         .unwrap();
 }
 
-async fn mark() -> Instant {
+pub(crate) async fn mark() -> Instant {
     sleep(PAUSE).await;
     let now = Instant::now();
     sleep(PAUSE).await;
     now
 }
 
-fn ago(moment: Instant) -> Option<Moment> {
+pub(crate) fn ago(moment: Instant) -> Option<Moment> {
     Some(Moment::Ago(moment.elapsed()))
 }
 
@@ -164,10 +164,14 @@ fn every_earlier_moment_matches_a_model() {
                     Err(ClientError::NotFound(_)) => {
                         assert!(!then.contains_key(id), "seed {seed}, step {step}")
                     }
-                    file => assert_eq!(
-                        file.unwrap().read(.., &mut Vec::new()).await.unwrap(),
-                        then[id] as u64
-                    ),
+                    file => {
+                        let length = file.unwrap().read(.., &mut Vec::new()).await.unwrap() as usize;
+                        match then.get(id) {
+                            Some(expected) => assert_eq!(length, *expected),
+                            // It had another name then.
+                            None => assert!(then.values().any(|other| *other == length)),
+                        }
+                    }
                 }
             }
         });

@@ -127,12 +127,25 @@ pub(in crate::rest) async fn one(
     })
 }
 
+/// The folder that a client is deleting as a whole.
+pub(in crate::rest) struct DeletedFolder(Option<String>);
+
+impl FromQuery for DeletedFolder {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        pairs.one("with_folder").map(Self)
+    }
+}
+
 /// Delete a file
 ///
 /// If its chunks were stored, it can be restored until its retention ends.
 #[utoipa::path(
     delete, path = "/api/v1/files/{id}", operation_id = "delete_file", tag = "files",
-    params(("id" = FileId, Path, description = "Id of the file"), IdempotencyParams, ConditionParams),
+    params(
+        ("id" = FileId, Path, description = "Id of the file"),
+        ("with_folder" = Option<FilePrefix>, Query, description = "The folder that the client is deleting as a whole, with its slash. A restore of that folder then leaves out the files that were deleted before."),
+        IdempotencyParams, ConditionParams,
+    ),
     responses(
         (status = 200, description = "The file is deleted.", body = Success),
         (status = 404, description = "The file is unknown.", body = Success),
@@ -143,12 +156,13 @@ pub(in crate::rest) async fn delete(
     State(state): State<RestState>,
     PathId(file): PathId,
     WriteContext(context): WriteContext,
+    Query(DeletedFolder(folder)): Query<DeletedFolder>,
     condition: Condition,
 ) -> ApiResult<Success> {
     let done = state
         .service
         .files
-        .delete_file_if(file, condition.expected_hash(), context)
+        .delete_file_with(file, condition.expected_hash(), folder, context)
         .await;
     respond_or_reject(StatusCode::OK, done, |()| Success::new("File deleted"))
 }

@@ -158,6 +158,8 @@ async fn list(
 }
 
 /// List deleted and replaced files that can be restored
+///
+/// If the prefix is the id of a file or a folder, the versions from before it was renamed are listed too, under that id.
 #[utoipa::path(
     get, path = "/api/v1/deleted-files", operation_id = "list_deleted_files", tag = "files",
     params(

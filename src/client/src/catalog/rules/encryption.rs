@@ -33,7 +33,7 @@ pub(crate) fn refuse_exchange(id: &str) -> ClientError {
 }
 
 /// The upload explains what is wrong with its id, and a caller may write an id without the right to list its folder.
-fn is_refused_lookup(error: &ClientError) -> bool {
+pub(super) fn is_refused_lookup(error: &ClientError) -> bool {
     error.is_forbidden() || error.status() == Some(StatusCode::BAD_REQUEST)
 }
 
@@ -77,10 +77,10 @@ impl Transfer {
                 .api
                 .files(prefix)
                 .with_page_size(UploadChecks::KEY_SAMPLE)
-                .next_page()
+                .first_items()
                 .await
             {
-                Ok(page) => page.map(|page| page.items).unwrap_or_default(),
+                Ok(sample) => sample,
                 Err(error) if is_refused_lookup(&error) => return Ok(None),
                 Err(error) => return Err(error),
             };

@@ -5,6 +5,7 @@
 //! | a path with an empty name, `.` or `..` | allowed | refused | allowed |
 //! | a file below a file | refused | refused if the folder is new | allowed |
 //! | a file with the name of a folder | refused | refused if it is new | allowed |
+//! | a new name that looks like a stored one | allowed with a notice | refused | allowed |
 //! | a move replaces a file | with `--overwrite` | never | has no moves |
 //! | a move replaces the entry of a folder | always | if the entry has no content | has no moves |
 //! | plain content replaces an encrypted file | with `--allow-unencrypted` | the same | the same |
@@ -13,6 +14,7 @@
 //! A small upload skips the lookups of these rules if the coordinator's `UploadChecks` pass. A stricter rule needs a stricter check.
 
 pub(crate) mod encryption;
+pub(crate) mod look_alikes;
 pub(crate) mod moves;
 pub(crate) mod names;
 pub(crate) mod policies;

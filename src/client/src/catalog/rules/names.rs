@@ -6,6 +6,7 @@ use futures::future::join;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_api_client::{Api, ClientError};
 
+use super::look_alikes::stored_spelling;
 use crate::catalog::folders::REQUESTS;
 use crate::transfer::Transfer;
 use crate::transfer::files::Files;
@@ -21,6 +22,8 @@ pub struct NameRules {
     refuses_name_of_folder: bool,
     /// Permit a write if the file and the folder both exist already, because it adds no clash.
     spares_existing_clash: bool,
+    /// Refuse a new name that differs from a stored one only in the Unicode form of its accents.
+    refuses_look_alike: bool,
 }
 
 /// A stored entry that is in the way of a new one.
@@ -44,6 +47,7 @@ impl NameRules {
         refuses_file_as_parent: true,
         refuses_name_of_folder: true,
         spares_existing_clash: false,
+        refuses_look_alike: false,
     };
 
     /// The rules of the gateway's HTTP API and file manager.
@@ -52,6 +56,7 @@ impl NameRules {
         refuses_file_as_parent: true,
         refuses_name_of_folder: true,
         spares_existing_clash: true,
+        refuses_look_alike: true,
     };
 
     /// S3 clients expect that any key can be stored.
@@ -60,6 +65,7 @@ impl NameRules {
         refuses_file_as_parent: false,
         refuses_name_of_folder: false,
         spares_existing_clash: false,
+        refuses_look_alike: false,
     };
 
     /// Returns false if an id is refused whatever is stored.
@@ -74,6 +80,15 @@ impl NameRules {
         let can_be_below_file = self.refuses_file_as_parent && id.contains('/');
         let can_be_folder = self.refuses_name_of_folder && !id.ends_with('/');
         can_be_below_file || can_be_folder
+    }
+
+    /// Returns the stored spelling of an id, if these rules refuse to add another one.
+    pub async fn find_look_alike(self, api: &Api, id: &str) -> Result<Option<String>, ClientError> {
+        if !self.refuses_look_alike {
+            return Ok(None);
+        }
+        let stored = stored_spelling(api, id).await?;
+        Ok((stored != id).then_some(stored))
     }
 
     /// Asks the coordinator for an entry that is in the way of an id.

@@ -9,6 +9,8 @@ use zephyrfs_api_client::{Api, ClientError};
 use zephyrfs_proto::coordinator::{FilePolicy, SetPolicyRequest};
 use zephyrfs_runtime::duration;
 
+use crate::content::names::composed;
+
 const DAY_MILLIS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The longest expiry that a policy can have. It stands for "never", because a policy cannot switch off an inherited expiry.
@@ -119,9 +121,9 @@ fn settings_of(policy: &FilePolicy) -> Settings {
         .collect()
 }
 
-/// Policies cover ids with and without a leading slash.
-fn without_slash(id: &str) -> &str {
-    id.strip_prefix('/').unwrap_or(id)
+/// Policies cover ids with and without a leading slash, and in any Unicode form.
+fn compared(id: &str) -> String {
+    composed(id.strip_prefix('/').unwrap_or(id))
 }
 
 /// The policies that a caller can see.
@@ -135,7 +137,7 @@ impl Policies {
     fn new(listed: &[FilePolicy]) -> Self {
         let mut by_prefix = BTreeMap::<String, Settings>::new();
         for policy in listed {
-            let prefix = without_slash(&policy.prefix).to_owned();
+            let prefix = compared(&policy.prefix);
             by_prefix.entry(prefix).or_default().extend(settings_of(policy));
         }
         let defaults = [
@@ -286,12 +288,12 @@ impl PolicyComparison {
         let mut policies = Policies::new(&listed.unwrap_or_default().items);
         // Coordinators up to 0.18 do not list the policies above a caller's prefixes, but their limits reveal this setting.
         for id in BTreeSet::from([source, target]) {
-            if id.is_empty() || policies.effective(without_slash(id), Setting::Encryption) != Some(0) {
+            if id.is_empty() || policies.effective(&compared(id), Setting::Encryption) != Some(0) {
                 continue;
             }
             let limits = unless_forbidden(api.upload_limits(Some(id)).await)?;
             if limits.is_some_and(|limits| limits.requires_encryption) {
-                policies.set(without_slash(id), Setting::Encryption, 1);
+                policies.set(&compared(id), Setting::Encryption, 1);
             }
         }
         if !policies.by_prefix.is_empty()
@@ -304,8 +306,8 @@ impl PolicyComparison {
 
     fn new(policies: Policies, source: &str, target: &str) -> Self {
         Self {
-            source: without_slash(source).to_owned(),
-            target: without_slash(target).to_owned(),
+            source: compared(source),
+            target: compared(target),
             at_source: policies.clone(),
             at_target: policies,
         }
@@ -366,9 +368,7 @@ impl PolicyComparison {
 
     /// Returns true if the target refuses plain content under this new id.
     pub(crate) fn requires_encryption(&self, new_id: &str) -> bool {
-        self.at_target
-            .effective(without_slash(new_id), Setting::Encryption)
-            == Some(1)
+        self.at_target.effective(&compared(new_id), Setting::Encryption) == Some(1)
     }
 
     /// Returns true if the source, or something in it, has a policy of its own.
@@ -386,7 +386,7 @@ impl PolicyComparison {
                 suffixes.extend(prefix.strip_prefix(&self.source));
                 if let Some(suffix) = prefix.strip_prefix(&self.target) {
                     let old_prefix = format!("{}{suffix}", self.source);
-                    if ids.iter().any(|id| without_slash(id).starts_with(&old_prefix)) {
+                    if ids.iter().any(|id| compared(id).starts_with(&old_prefix)) {
                         suffixes.insert(suffix);
                     }
                 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use zephyrfs_api_client::ClientError;
-use zephyrfs_proto::coordinator::{FileAttributes, FileRecord, FileSummary};
+use zephyrfs_proto::coordinator::{FileAttributes, FileRecord, FileSummary, FolderEntry};
 use zephyrfs_runtime::panics::blocking;
 
 use super::destination::Destination;
@@ -206,7 +206,12 @@ impl Downloads {
         let prefix = prefix_of(folder);
         if let Some(moment) = &self.moment {
             let query = listing::entries(&prefix, Some(moment))?;
-            let coverage = self.transfer().browse(query, |file, _| add(file)).await?;
+            let add_listed = |mut file: FileSummary, entry: FolderEntry| {
+                // Tickets need the id under which the version is stored, which only its own lookup returns.
+                file.hash_is_chunk_id &= entry.earlier_id.is_empty();
+                add(file);
+            };
+            let coverage = self.transfer().browse(query, add_listed).await?;
             if let Some(pinned) = coverage.at {
                 self.moment = Some(pinned);
             }

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use glob::{MatchOptions, Pattern};
 use zephyrfs_api_client::ClientError;
 
+use crate::content::names::{composed, unescape};
+
 const OPTIONS: MatchOptions = MatchOptions {
     case_sensitive: true,
     require_literal_separator: true,
@@ -13,7 +15,7 @@ const OPTIONS: MatchOptions = MatchOptions {
 };
 
 /// Patterns as in rsync: `*.tmp` and `build/cache` match at any depth, `/notes` only at the top, and `cache/` only folders. `**`
-/// stands for any number of folders. Everything in an excluded folder is excluded too.
+/// stands for any number of folders. Everything in an excluded folder is excluded too. The Unicode form of accents does not matter.
 #[derive(Debug, Clone, Default)]
 pub struct Exclusions {
     rules: Arc<[Rule]>,
@@ -52,7 +54,7 @@ impl Exclusions {
                 return Err(invalid("it has no name"));
             }
             Ok(Rule {
-                pattern: Pattern::new(&to_glob(&anchored).map_err(invalid)?)
+                pattern: Pattern::new(&to_glob(&composed(&anchored)).map_err(invalid)?)
                     .map_err(|error| invalid(error.msg))?,
                 only_folders: rule.ends_with('/'),
                 text: text.to_owned(),
@@ -76,9 +78,12 @@ impl Exclusions {
 
     /// Returns true if a pattern would match any name in a folder with this one.
     pub(super) fn empties(&self, root: &str) -> bool {
-        self.rules
-            .iter()
-            .any(|rule| !rule.only_folders && rule.pattern.matches_with(&format!("{root}/\0"), OPTIONS))
+        self.rules.iter().any(|rule| {
+            !rule.only_folders
+                && rule
+                    .pattern
+                    .matches_with(&format!("{}/\0", composed(root)), OPTIONS)
+        })
     }
 
     /// Returns the patterns that have matched nothing so far and may be misspelled. Plain names and `*.tmp` often match nothing.
@@ -104,16 +109,27 @@ impl Exclusions {
     /// Returns true if any rule matches a path without a slash at its end, and marks all that do as used.
     fn matches(&self, path: &str, is_folder: bool) -> bool {
         let path_with_root = self.root.as_ref().map(|root| format!("{root}/{path}"));
+        let mut paths = vec![path.to_owned()];
+        paths.extend(path_with_root);
+        let other_forms: Vec<_> = paths.iter().flat_map(|path| compared_forms(path)).collect();
+        paths.extend(other_forms);
         let mut has_match = false;
         for rule in self.rules.iter().filter(|rule| is_folder || !rule.only_folders) {
-            let matches = |path: &str| rule.pattern.matches_with(path, OPTIONS);
-            if matches(path) || path_with_root.as_deref().is_some_and(matches) {
+            if paths.iter().any(|path| rule.pattern.matches_with(path, OPTIONS)) {
                 rule.has_matched.store(true, Ordering::Relaxed);
                 has_match = true;
             }
         }
         has_match
     }
+}
+
+/// Returns a path with composed accents, and also as the file system has it. There, the carriage return of `Icon` is one character.
+fn compared_forms(path: &str) -> Vec<String> {
+    if path.is_ascii() {
+        return Vec::new();
+    }
+    vec![composed(path), composed(&unescape(path).to_string_lossy())]
 }
 
 /// Translates the forms that rsync has and `glob` would misread: `[^a]` and backslashes.
@@ -172,6 +188,20 @@ mod tests {
             ("[^a].log", &["1.log", "^.log"], &["a.log"]),
             (r"w\[1\].txt", &["w[1].txt"], &["w1.txt"]),
             (r"a\b", &[r"a\b"], &["ab"]),
+            (
+                "Vertr\u{e4}ge/",
+                &["Vertra\u{308}ge/a", "Vertr\u{e4}ge/"],
+                &["Vertrage/"],
+            ),
+            (
+                "Vertra\u{308}ge/",
+                &["Vertra\u{308}ge/a", "Vertr\u{e4}ge/"],
+                &["Vertrage/"],
+            ),
+            ("?[\u{e9}]", &["a\u{308}e\u{301}"], &["ae"]),
+            ("Icon?", &["d/Icon‛0D"], &["Icon", "Icon‛0D‛0D"]),
+            ("Icon\r", &["Icon‛0D"], &["Icons"]),
+            ("Icon‛0D", &["Icon‛0D"], &["Icons"]),
             (".git/**", &[".git/a", "d/.git/a/b"], &[".gitignore"]),
         ] {
             let exclusions = Exclusions::new([pattern]).unwrap();

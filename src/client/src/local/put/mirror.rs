@@ -11,6 +11,7 @@ use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
 use super::local_files::{LocalFiles, LocalFolder};
 use crate::catalog::folders::{Entry, REQUESTS};
 use crate::catalog::rules::encryption::{folder_of, is_encrypted, refuse_exchange, require_plain};
+use crate::catalog::rules::look_alikes::{LookAlikes, notice_for};
 use crate::catalog::rules::names::Taken;
 use crate::content::attributes::Kind;
 use crate::put::content::HashedFile;
@@ -87,6 +88,7 @@ struct Comparing<'c> {
     staying: Taken,
     /// Names that are stored as both a file and a folder.
     double_names: BTreeSet<String>,
+    look_alikes: LookAlikes,
     result: Comparison,
 }
 
@@ -194,6 +196,7 @@ impl Comparing<'_> {
             }
             stored.extra.push(Entry::of(file));
         } else {
+            self.look_alikes.add_stored(&file.file_id);
             self.staying.ids.insert(file.file_id);
         }
     }
@@ -276,10 +279,17 @@ pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<C
         has_content: local.files.iter().any(|file| file.kind() == Kind::File),
         staying: Taken::default(),
         double_names: BTreeSet::new(),
+        look_alikes: LookAlikes::among(local.files.iter().filter_map(|file| file.id.as_deref())),
         result: Comparison::default(),
     };
     if writer.compares_keys && comparing.has_content {
         comparing.result.notices = key_notices(transfer, &named).await?;
+    }
+    for id in &named {
+        comparing
+            .result
+            .notices
+            .extend(notice_for(&transfer.api, id).await?);
     }
     if local.has_literal_id {
         return Ok(comparing.result);
@@ -291,9 +301,11 @@ pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<C
     let Comparing {
         mut staying,
         double_names,
+        look_alikes,
         mut result,
         ..
     } = comparing;
+    result.notices.extend(look_alikes.notices());
 
     // A folder with a spared file keeps its mode.
     result.extra.retain(|entry| {

@@ -6,6 +6,7 @@ use zephyrfs_proto::rest::UploadChecks;
 use super::local_files::LocalFiles;
 use super::pipeline;
 use crate::content::attributes::Kind;
+use crate::content::names::has_other_forms;
 use crate::put::options::StoreOptions;
 use crate::put::small;
 use crate::put::small::MAX_SMALL_FILE;
@@ -47,8 +48,12 @@ fn only_small_file(local: &LocalFiles) -> Option<&LocalFile> {
         return None;
     };
     let is_alone = local.folders.is_empty() && local.failures.is_empty() && local.skipped.is_empty();
-    let has_name_of_file = file.id.as_ref().is_none_or(|id| !id.ends_with('/'));
-    (is_alone && has_name_of_file && file.kind() == Kind::File && file.size <= MAX_SMALL_FILE).then_some(file)
+    // The coordinator's checks do not search for look-alikes.
+    let has_simple_name = file
+        .id
+        .as_ref()
+        .is_none_or(|id| !id.ends_with('/') && !has_other_forms(id));
+    (is_alone && has_simple_name && file.kind() == Kind::File && file.size <= MAX_SMALL_FILE).then_some(file)
 }
 
 /// Returns true if the content is one chunk whatever the limits are, and is really stored.

@@ -16,7 +16,7 @@ use crate::effects::Effects;
 use crate::id::{ContentHash, FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::{FileOutcome, Response};
-use crate::row::{Fate, FileChunk, FileKind, FileRow, Metadata, Provenance};
+use crate::row::{Fate, FileChunk, FileKind, FileRow, Metadata, MovedFrom, Provenance};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 pub use checks::confirmed_copies;
@@ -52,6 +52,9 @@ pub struct ComposeFile {
     /// Copies of the sources' chunks that their nodes may not have reported yet.
     #[serde(default, rename = "vouched@16")]
     pub vouched: Vec<VouchedCopy>,
+    /// The only source is a version from before the target was renamed, so this is a restore and not a copy.
+    #[serde(default, rename = "restores_earlier_name@17")]
+    pub restores_earlier_name: bool,
 }
 
 /// A source of a composition.
@@ -139,6 +142,7 @@ impl ComposeFile {
             merges_metadata: false,
             keeps_attributes: false,
             vouched: Vec::new(),
+            restores_earlier_name: false,
         }
     }
 
@@ -164,7 +168,10 @@ impl ComposeFile {
 
     /// Returns true if a version becomes current again.
     pub fn is_restore(&self) -> bool {
-        matches!(&self.sources[..], [only] if only.file.stage() == Stage::Deleted && only.file.public() == self.target)
+        let [Source { file, .. }] = &self.sources[..] else {
+            return false;
+        };
+        file.stage() == Stage::Deleted && (self.restores_earlier_name || file.public() == self.target)
     }
 
     pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
@@ -209,6 +216,9 @@ impl ComposeFile {
                 },
                 context,
             );
+            row.provenance.moved_from = self
+                .recorded_move(context)
+                .or_else(|| continued?.provenance.moved_from.clone());
             if let Some(old) = known
                 && continued.is_none()
                 && is_kept(target, old, self.keep_for, (view, context))
@@ -337,9 +347,25 @@ impl ComposeFile {
         }
     }
 
+    /// Returns the earlier name, if this command moves one file.
+    fn recorded_move(&self, context: &Context) -> Option<Box<MovedFrom>> {
+        let [Source { file, .. }] = &self.sources[..] else {
+            return None;
+        };
+        let is_move = self.removes_sources && file.is_current() && *file != self.target;
+        (is_move && context.records_renames()).then(|| {
+            Box::new(MovedFrom {
+                id: file.clone(),
+                at: context.now,
+            })
+        })
+    }
+
     fn end_sources(&self, id: RequestId, draft: &mut Draft<'_>, context: &Context) {
         for Source { file, .. } in self.sources.iter().filter(|source| source.file != self.target) {
             match file.stage() {
+                // The history of the earlier name stays as it was.
+                Stage::Deleted if self.restores_earlier_name => {}
                 Stage::Deleted if context.records_history() => {
                     if let Some(version) = draft.view.files.get_mut(file).filter(|_| self.is_restore()) {
                         version.provenance.fate = Fate::Restored;

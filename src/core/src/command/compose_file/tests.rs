@@ -280,3 +280,20 @@ fn purged_version_keeps_its_interval_but_no_content_and_cannot_return() {
     let restored = compose(&mut world, &[version.as_str()], "f", false);
     assert_eq!(restored, Err(Rejection::VersionNotFound { file: "f".into() }));
 }
+
+#[test]
+fn move_records_the_earlier_name_from_data_version_17_on() {
+    for (version, expected) in [(Version(16), None), (Version::RENAMES, Some("a"))] {
+        let mut world = World::with_nodes(["n1"]);
+        world.set_version(version);
+        world.apply(NewFile::new("a", ["c"]).on(["n1"])).unwrap();
+        world.apply(locations("c", LocationChange::Add, ["n1"])).unwrap();
+        compose(&mut world, &["a"], "b", true).unwrap();
+        compose(&mut world, &["b"], "copy", false).unwrap();
+        // Equal content continues the version.
+        compose(&mut world, &["copy"], "b", false).unwrap();
+        let earlier = |id| world.file(id).unwrap().provenance.moved_from.map(|from| from.id);
+        assert_eq!(earlier("b"), expected.map(FileId::from));
+        assert_eq!(earlier("copy"), None);
+    }
+}

@@ -1,5 +1,7 @@
 // Calls to the gateway, with the user's token or with the secret of a link.
 
+import { itemsOf, pagesOf } from "./paging.js";
+
 /**
  * @typedef {object} Entry a file, or a folder, whose id ends with a slash
  * @property {string} id
@@ -7,6 +9,7 @@
  * @property {number} modified in Unix milliseconds; 0 if it is not known
  * @property {string} [type]
  * @property {string} [version] missing for the current file
+ * @property {string} [at] the moment, if it was listed in the past
  * @property {number} [copies] missing unless the file is known to be healthy
  * @property {string} [tag] equal for versions with the same content and attributes; only in deep lists
  * @property {string} [target] of a symbolic link
@@ -109,13 +112,28 @@ export const post = (name, body, query) => call("POST", address(`api/${name}`, q
  * @param {Query} query
  * @returns {AsyncGenerator<any>}
  */
-export async function* pages(name, query) {
-  let next = "";
-  do {
-    const page = await read(name, { ...query, page_token: next });
-    yield page;
-    next = page.next_page_token ?? "";
-  } while (next);
+export const pages = (name, query) => pagesOf((page_token) => read(name, { ...query, page_token }));
+
+/**
+ * Resolves to the first item of a list, or to undefined.
+ * @param {string} name
+ * @param {Query} query
+ */
+export async function firstItem(name, query) {
+  const [first] = await itemsOf((page_token) => read(name, { ...query, limit: 1, page_token }), 1);
+  return first;
+}
+
+/**
+ * Returns the version of a file at its moment. One that was still current when it was listed may have been replaced since.
+ * @param {Entry} file
+ * @returns {Promise<string | undefined>}
+ */
+export async function versionOf({ id, version, at }) {
+  if (version || !at) return version;
+  const listed = await firstItem("folder", { prefix: id, exact: true, at });
+  if (!listed) throw new Error("This version is not kept any more.");
+  return listed.version || undefined;
 }
 
 /**
@@ -137,7 +155,9 @@ export async function withContents(entries, at) {
   /** @type {Map<string, Entry>} */
   const found = new Map();
   for (const entry of entries) {
-    const contents = entry.id.endsWith("/") ? await allEntries({ folder: entry.id, deep: true, at }) : [entry];
+    const contents = entry.id.endsWith("/") 
+      ? await allEntries({ folder: entry.id, deep: true, at })
+      : [{ ...entry, version: await versionOf(entry) }];
     for (const each of contents) found.set(each.id, each);
   }
   return [...found.values()];
@@ -146,11 +166,16 @@ export async function withContents(entries, at) {
 /**
  * Returns an address from which the browser can load a file by itself.
  * @param {Entry} entry
+ * @returns {Promise<string>}
  */
-export async function contentAddress({ id, version }) {
+export async function contentAddress(entry) {
+  const { id } = entry;
+  const version = await versionOf(entry);
   if (credentials.link) return fileAddress(id, { version });
   const link = await post("links", { id, version, expires_in: "12h", unlisted: true });
-  return absolute(link.path);
+  // The link is bound to one content, but the file may have been replaced just before that.
+  const replaced = version ? undefined : await versionOf(entry);
+  return replaced ? contentAddress({ ...entry, version: replaced }) : absolute(link.path);
 }
 
 /**

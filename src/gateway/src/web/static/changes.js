@@ -1,7 +1,7 @@
 // Creates folders, and deletes, moves and renames files and folders.
 
 import { canWrite, home, keptFor, ownSubfolders, restorableUntil } from "./account.js";
-import { allEntries, call, fileAddress, hasStatus, post, read, withContents } from "./api.js";
+import { allEntries, call, fileAddress, firstItem, hasStatus, post, read, withContents } from "./api.js";
 import { changeAll, whileLooking } from "./batches.js";
 import { askAboutClashes, entriesAround } from "./clashes.js";
 import { counted, escaped, size } from "./format.js";
@@ -34,8 +34,7 @@ const subject = (entries) =>
 
 /** @param {string} id */
 async function exists(id) {
-  const { items } = await read("folder", { prefix: id, exact: !isFolder(id), limit: 1 });
-  return items.length > 0;
+  return Boolean(await firstItem("folder", { prefix: id, exact: !isFolder(id) }));
 }
 
 /** Resolves to the id of the new folder, or to undefined. @param {string} parent */
@@ -72,9 +71,10 @@ export async function remove(selection) {
     await noteOnLinks(entries),
   ];
   if (!(await choose(`Delete ${subject(selection)}?`, [paragraph(sentences.join(" "))], ["Delete"]))) return false;
+  const folders = selection.map(({ id }) => id).filter(isFolder);
   /** @param {Entry} entry */
   const deleteOne = ({ id }) =>
-    call("DELETE", fileAddress(id)).catch((error) => {
+    call("DELETE", fileAddress(id, { with_folder: folders.find((folder) => id.startsWith(folder)) })).catch((error) => {
       if (!hasStatus(error, 404)) throw error;
     });
   const isKept = entries.some(({ id }) => keptFor(id) > 0);

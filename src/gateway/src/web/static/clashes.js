@@ -12,9 +12,9 @@ import { choose, nameList, paragraph } from "./parts.js";
  * @param {string[]} ids
  */
 export async function entriesAround(folder, ids) {
-  const children = new Set(ids.map((id) => childOf(folder, id)));
+  const children = new Set(ids.map((id) => childOf(folder, id).normalize()));
   const present = await allEntries({ folder });
-  const merged = present.filter(({ id }) => isFolder(id) && id !== folder && children.has(id));
+  const merged = present.filter(({ id }) => isFolder(id) && id !== folder && children.has(id.normalize()));
   return [...present, ...(await withContents(merged))];
 }
 

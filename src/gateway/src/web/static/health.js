@@ -1,6 +1,6 @@
 // The health of files, as short labels in the list.
 
-import { limited, read } from "./api.js";
+import { firstItem, limited } from "./api.js";
 import { counted } from "./format.js";
 import { isFolder } from "./names.js";
 import { element } from "./parts.js";
@@ -30,7 +30,7 @@ function fill(label, state) {
 
 /** @param {string} id @returns {Promise<string>} */
 async function stateOf(id) {
-  const [checked] = (await read("fsck", { prefix: id, limit: 1 })).items;
+  const checked = await firstItem("fsck", { prefix: id });
   return checked?.file_id === id ? checked.health : "unknown";
 }
 

@@ -26,9 +26,24 @@ import {
 import { goTo } from "./place.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
-/** @typedef {Entry & {version: string, endedAt: number, expiresAt: number, isMoved: boolean}} Version */
+
+/**
+ * @typedef {object} Ending
+ * @property {string} version
+ * @property {number} endedAt
+ * @property {number} expiresAt
+ * @property {number} namedSince since when its id had named a file
+ * @property {boolean} isDeleted as far as later versions show, it was neither replaced nor moved away
+ * @property {string} deletedWith the folder that was deleted as a whole, or an empty text
+ * @property {string} earlierId its id before a rename, or an empty text
+ */
+
+/** @typedef {Entry & Ending} Version */
 
 const MAX_ROWS = 200;
+
+/** S3 clients and mirrors delete a folder without saying so. Their deletions belong together until a pause of this length. */
+const MAX_PAUSE_MS = 10_000;
 
 /** @type {[string, number][]} */
 const AGES_IN_MINUTES = [
@@ -45,28 +60,54 @@ const AGES_IN_MINUTES = [
  */
 async function* versionsBelow(prefix) {
   for await (const page of pages("deleted-files", { prefix, limit: 1000 })) {
-    for (const { file, version, deleted_at, expires_at, is_moved } of page.items) {
+    for (const { file, ...ending } of page.items) {
       yield {
         id: file.file_id,
         size: file.file_size,
         modified: file.written_at * 1000,
-        version,
-        endedAt: deleted_at * 1000,
-        expiresAt: expires_at * 1000,
-        isMoved: is_moved,
+        version: ending.version,
+        endedAt: ending.deleted_at_millis,
+        expiresAt: ending.expires_at * 1000,
+        namedSince: ending.named_since_millis,
+        isDeleted: !ending.is_moved && !ending.is_superseded,
+        deletedWith: ending.deleted_with,
+        earlierId: ending.earlier_id,
       };
     }
   }
 }
 
-/** Returns the last version of each entry, unless that was moved away. @param {string} prefix */
+/** Returns the last file that was deleted under each id. Another one may have had that id in the meantime. @param {string} prefix */
 async function lastVersions(prefix) {
   /** @type {Map<string, Version>} */
   const last = new Map();
   for await (const version of versionsBelow(prefix)) {
-    if (version.version > (last.get(version.id)?.version ?? "")) last.set(version.id, version);
+    if (version.isDeleted) last.set(version.id, version);
   }
-  return [...last.values()].filter(({ isMoved }) => !isMoved);
+  return [...last.values()];
+}
+
+/**
+ * Returns what a folder held when it was deleted. For one that was not, these are all its deleted files.
+ * @param {string} folder
+ * @param {Version[]} versions the latest first
+ * @param {boolean} exists
+ */
+function lastContent(folder, versions, exists) {
+  /** @param {Version} version */
+  const isWithFolder = ({ deletedWith }) => deletedWith !== "" && folder.startsWith(deletedWith);
+  const [latest] = versions;
+  const isAnnounced = latest !== undefined && isWithFolder(latest);
+  if (!latest || (exists && !isAnnounced)) return versions;
+  const held = [];
+  let limit = latest.endedAt;
+  for (const version of isAnnounced ? versions.filter(isWithFolder) : versions) {
+    if (version.endedAt < limit) break;
+    held.push(version);
+    // An interrupted deletion may be completed at any time, but an earlier folder with this name ended before its files began.
+    limit = isAnnounced ? Math.min(limit, version.namedSince) : version.endedAt - MAX_PAUSE_MS;
+  }
+  return held;
 }
 
 /** @param {Entry[]} versions @param {boolean} replace */
@@ -92,23 +133,40 @@ export async function undoDeletion(deleted) {
   await restore(versions, false);
 }
 
-/** Lists what was deleted from a folder. A subfolder is one row, however many files it had. @param {string} folder */
+/**
+ * Lists what was deleted from a folder. A subfolder is one row, which can be opened.
+ * @param {string} folder
+ * @returns {Promise<void>}
+ */
 export async function showDeleted(folder) {
-  const deleted = await whileLooking(async () => {
+  const found = await whileLooking(async () => {
     const versions = await lastVersions(folder);
     const present = versions.length ? await allEntries({ folder, deep: true }) : [];
-    const ids = new Set(present.map(({ id }) => id));
-    return versions.filter(({ id }) => !ids.has(id)).sort((one, other) => other.endedAt - one.endedAt);
+    return { versions, ids: new Set(present.map(({ id }) => id)) };
   });
-  if (!deleted) return;
+  if (!found) return;
+  const missing = found.versions.filter(({ id }) => !found.ids.has(id));
+  missing.sort((one, other) => other.endedAt - one.endedAt);
   /** @type {Map<string, Version[]>} */
   const groups = new Map();
-  for (const version of deleted.filter(({ id }) => id !== folder)) {
+  for (const version of missing.filter(({ id }) => id !== folder)) {
     const child = childOf(folder, version.id);
     const group = groups.get(child) ?? [];
     group.push(version);
     groups.set(child, group);
   }
+  const existing = new Set([...found.ids].map((id) => childOf(folder, id)));
+  for (const [child, versions] of groups) groups.set(child, lastContent(child, versions, existing.has(child)));
+  const deleted = [...missing.filter(({ id }) => id === folder), ...[...groups.values()].flat()];
+  /** @param {string} subfolder */
+  const openButton = (subfolder) => {
+    const control = button("Open", () => {
+      shown.close();
+      return showDeleted(subfolder);
+    });
+    control.ariaLabel = `Open ${escaped(nameOf(subfolder))}`;
+    return control;
+  };
   /** @param {string} label @param {Version[]} versions */
   const restoreButton = (label, versions) =>
     button(label, () => {
@@ -122,7 +180,8 @@ export async function showDeleted(folder) {
     const action = restoreButton("Restore", versions);
     action.ariaLabel = `Restore ${escaped(nameOf(id))}`;
     const text = box("", paragraph(escaped(nameOf(id))), element("small", {}, facts));
-    return element("li", {}, icon(isFolder(id) ? "folder" : "file"), text, canWrite(id) ? action : "");
+    const actions = buttons(isFolder(id) ? openButton(id) : "", canWrite(id) ? action : "");
+    return element("li", {}, icon(isFolder(id) ? "folder" : "file"), text, actions);
   });
   const shown = dialog(
     `Deleted from ${quoted(folder)}`,
@@ -145,7 +204,8 @@ export async function showVersions(file) {
     versions.unshift(version);
   }
   const rows = versions.slice(0, MAX_ROWS).map((version) => {
-    const facts = `${size(version.size)} · kept until ${time(version.expiresAt)}`;
+    const name = version.earlierId ? ` · as “${escaped(version.earlierId)}”` : "";
+    const facts = `${size(version.size)}${name} · kept until ${time(version.expiresAt)}`;
     const bringBack = () => {
       for (const open of document.querySelectorAll("dialog")) open.close();
       return restore([version], true);

@@ -84,7 +84,9 @@ export class Listing {
     try {
       for await (const page of pages("entries", selector)) {
         if (turn !== this.#turn) return undefined;
-        for (const entry of page.entries) if (entry.id !== selector.folder) found.set(entry.id, entry);
+        for (const entry of page.entries) {
+          if (entry.id !== selector.folder) found.set(entry.id, { ...entry, at: selector.at });
+        }
         for (const id of page.unknown) notes.unknown.add(id);
         notes.historyStart ||= page.history_start ?? "";
         notes.pages += 1;

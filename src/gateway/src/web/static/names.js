@@ -61,6 +61,18 @@ export class Taken {
     this.folder = folder;
     this.kept = kept;
     this.ids = new Set(entries.flatMap(({ id }) => [...stepsTo(id)]));
+    const others = [...this.ids].filter((id) => !kept.has(id));
+    this.byAppearance = new Map(others.map((id) => [parentOf(id) + id.slice(parentOf(id).length).normalize(), id]));
+  }
+
+  /** Returns an id with the stored names that look like its own. macOS encodes accents differently. @param {string} id */
+  spelled(id) {
+    let stored = "";
+    for (const name of id.split(/(?<=\/)/)) {
+      const typed = stored + name;
+      stored = this.ids.has(typed) ? typed : (this.byAppearance.get(stored + name.normalize()) ?? typed);
+    }
+    return stored;
   }
 
   /** Returns the steps to an id that lie below the folder. @param {string} id */
@@ -70,7 +82,7 @@ export class Taken {
 
   /** Returns the files and folders on the way to these ids that cannot simply be created. @param {string[]} ids */
   clashes(ids) {
-    const steps = new Set(ids.flatMap((id) => this.stepsBelow(id)));
+    const steps = new Set(ids.flatMap((id) => this.stepsBelow(this.spelled(id))));
     return [...steps].filter((step) => this.ids.has(twinOf(step)) || (!isFolder(step) && this.ids.has(step)));
   }
 
@@ -91,14 +103,15 @@ export class Taken {
     /** @type {Map<string, string>} */
     const newNames = new Map();
     const plan = new Map();
-    for (const id of ids) {
+    for (const wanted of ids) {
+      const id = this.spelled(wanted);
       const clash = this.stepsBelow(id).find((step) => clashes.has(step));
       if (clash === undefined || (choice === "replace" && this.isReplaceable(clash))) {
-        plan.set(id, { to: id, replace: clash !== undefined });
+        plan.set(wanted, { to: id, replace: clash !== undefined });
       } else if (choice !== "skip") {
         const newName = newNames.get(clash) ?? freeName(clash, used);
         newNames.set(clash, newName);
-        plan.set(id, { to: newName + id.slice(clash.length), replace: false });
+        plan.set(wanted, { to: newName + id.slice(clash.length), replace: false });
       }
     }
     return plan;

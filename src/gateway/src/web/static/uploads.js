@@ -184,12 +184,12 @@ export async function upload(chosen, folder) {
   if (!present) return;
   // This lets the user simply choose a folder again after an interruption.
   const stored = new Map(present.map((entry) => [entry.id, entry]));
+  const taken = new Taken(present, folder);
   const wanted = all.filter(({ id, file }) => {
-    const entry = isFolder(id) ? undefined : stored.get(id);
+    const entry = isFolder(id) ? undefined : stored.get(taken.spelled(id));
     return entry?.size !== file.size || entry.modified !== file.lastModified;
   });
   const ids = wanted.map(({ id }) => id);
-  const taken = new Taken(present, folder);
   const choice = await askAboutClashes(taken, ids);
   if (!choice) return;
   const plan = taken.plan(ids, choice);

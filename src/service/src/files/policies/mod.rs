@@ -5,11 +5,12 @@ mod effect;
 
 use std::time::{Duration, Instant};
 
-use zephyrfs_core::command::ApplyPolicies;
+use zephyrfs_core::command::{ApplyPolicies, ChangePolicy};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{Policies, PolicySettings};
+use zephyrfs_core::row::{Policies, PolicySettings, Publicity};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, View};
 use zephyrfs_proto::coordinator as wire;
@@ -88,7 +89,7 @@ fn visible_to(scope: &Scope, policy: PolicyDetails) -> Option<PolicyDetails> {
 
 /// Returns where the files of a policy are.
 fn places(prefix: &str) -> Vec<(Stage, String)> {
-    Policies::spellings(prefix)
+    Policies::searched_starts(prefix)
         .into_iter()
         .flat_map(|prefix| Stage::ALL.map(|stage| (stage, prefix.clone())))
         .collect()
@@ -244,12 +245,35 @@ impl Files {
     /// Applies pending changes of policies; with `all`, also checks the files of the others. Returns the settings of all.
     pub(super) async fn apply_policies(&self, all: bool) -> Result<Vec<PolicySettings>, ServiceError> {
         let policies = self.base.policies(local(), None).await?;
+        self.extend_to_other_forms(&policies.value).await?;
         for (prefix, row) in &policies.value.0 {
             if all || row.pending.is_some() {
                 self.apply_policy(prefix, &policies, None).await?;
             }
         }
         Ok(policies.value.0.values().map(|row| row.settings).collect())
+    }
+
+    /// Lets the policies of earlier releases cover the ids that look like their prefixes. One that would publish or delete those
+    /// files waits until an operator changes it.
+    async fn extend_to_other_forms(&self, policies: &Policies) -> Result<(), ServiceError> {
+        if !self.base.has_version(Version::UNICODE_FORMS) {
+            return Ok(());
+        }
+        for (prefix, row) in &policies.0 {
+            let settings = row.settings;
+            let is_harmless = settings.public.unwrap_or_default() == Publicity::Off
+                && settings.expire_after.is_none()
+                && settings.keep_deleted.is_none_or(|span| span.get() > 0);
+            if is_harmless && !row.ignores_form && !row.is_removed() && policies.may_ignore_form(prefix) {
+                let change = ChangePolicy {
+                    prefix: prefix.clone(),
+                    ..ChangePolicy::default()
+                };
+                self.base.propose_internal(Command::ChangePolicy(change)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Lets the files below a prefix follow the policies. The change stays pending if that takes until after `until`.

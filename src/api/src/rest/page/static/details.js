@@ -1,6 +1,7 @@
 // What the details panel shows: the part of the address after `#`, such as `#/node/ID`.
 
 import { ApiError, read, readNewest } from "./api.js";
+import { itemsOf, pagesOf } from "./paging.js";
 import { update } from "./state.js";
 
 /** Interval at which the panel is updated, in milliseconds. */
@@ -115,27 +116,23 @@ async function checkFiles(health) {
   const { subject, files } = details;
   let { found = [], checked = 0, next } = files ?? {};
   const enough = found.length + STEP.files;
-  for (let requests = 0; requests < STEP.requests && found.length < enough; requests += 1) {
-    /** @type {{items: FileList["found"], next_page_token: string | null}} */
-    const page = await read(["fsck"], { limit: health === "all" ? STEP.files : FILES_PER_REQUEST, page_token: next });
+  const limit = health === "all" ? STEP.files : FILES_PER_REQUEST;
+  /** @type {AsyncGenerator<{items: FileList["found"], next_page_token: string | null}>} */
+  const pages = pagesOf((page_token) => read(["fsck"], { limit, page_token }), next);
+  let requests = 0;
+  for await (const page of pages) {
     found = [...found, ...page.items.filter((one) => health === "all" || one.health === health)];
     checked += page.items.length;
     next = page.next_page_token || undefined;
-    if (!next || details.subject !== subject) break;
+    requests += 1;
+    if (requests >= STEP.requests || found.length >= enough || details.subject !== subject) break;
   }
   return { found, checked, next };
 }
 
 /** @param {string} topic `people` or `policies` */
 async function settings(topic) {
-  const tokens = [];
-  let next = "";
-  while (topic === "people") {
-    const page = await readNewest(["tokens"], { page_token: next });
-    tokens.push(...page.items);
-    next = page.next_page_token;
-    if (!next) break;
-  }
+  const tokens = topic === "people" ? await itemsOf((page_token) => readNewest(["tokens"], { page_token })) : [];
   return { tokens, policies: (await readNewest(["policies"])).items };
 }
 
@@ -154,14 +151,14 @@ async function file(id) {
 async function search(text) {
   const [nodes, files, chunk, task] = await Promise.all([
     read(["nodes"], { id: text }),
-    read(["files"], { prefix: text, limit: MAX_MATCHES }),
+    itemsOf((page_token) => read(["files"], { prefix: text, page_token }), MAX_MATCHES),
     explained("chunk", text),
     /^[0-9a-f]{32}$/.test(text) ? explained("task", text) : [],
   ]);
   /** @type {Match[]} */
   const matches = [
     ...nodes.items.map((/** @type {any} */ node) => ({ kind: "node", id: node.node_id, note: node.status })),
-    ...files.items.map((/** @type {any} */ found) => ({ kind: "file", id: found.file_id, note: found.file_name })),
+    ...files.map((/** @type {any} */ found) => ({ kind: "file", id: found.file_id, note: found.file_name })),
     ...chunk,
     ...task,
   ];

@@ -2,6 +2,7 @@
 // if responses take long.
 
 import { ApiError, read, readNewest, readVersion, readWithTime } from "./api.js";
+import { pagesOf } from "./paging.js";
 import { state, update } from "./state.js";
 
 /** Maximum number of nodes that are listed. */
@@ -146,13 +147,15 @@ async function loadNodes() {
   const nodes = [];
   let arrived = 0;
   for (const status of statuses) {
-    let page_token;
-    do {
+    const pages = pagesOf(async (page_token) => {
       const response = await readWithTime(["nodes"], { status, limit: PAGE_SIZE, page_token });
       arrived = response.arrived;
-      nodes.push(...response.body.items);
-      page_token = response.body.next_page_token || undefined;
-    } while (page_token && nodes.length < MAX_NODES);
+      return response.body;
+    });
+    for await (const page of pages) {
+      nodes.push(...page.items);
+      if (nodes.length >= MAX_NODES) break;
+    }
   }
   const wasEmpty = !state.nodes;
   update({ nodes, isPartial }, arrived);

@@ -4,6 +4,7 @@ import { revoke } from "../actions.js";
 import { change, read } from "../api.js";
 import { counted, duration, escaped, moment, names, size } from "../format.js";
 import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
+import { itemsOf } from "../paging.js";
 import { state } from "../state.js";
 import { formButton, InvalidInput, parseFolder, parseSize, secret } from "./form.js";
 import { actionButton, detailsLink } from "./parts.js";
@@ -53,7 +54,7 @@ async function createLink({ name, role, prefixes }, address) {
 async function overlaps(folder, tokens) {
   const isNear = (/** @type {string} */ prefix) => prefix.startsWith(folder) || folder.startsWith(prefix);
   const others = [...new Set(tokens.filter(({ prefixes }) => prefixes.some(isNear)).map(({ name }) => name))];
-  const { items } = await read(["files"], { prefix: folder, limit: 1 });
+  const items = await itemsOf((page_token) => read(["files"], { prefix: folder, page_token }), 1);
   return [
     others.length ? `This folder will be shared with ${names(others)}.` : "",
     items.length ? "It has files already, which the new user will see." : "",

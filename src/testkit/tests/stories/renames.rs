@@ -1,0 +1,185 @@
+//! The history of renamed files and folders, and the restore of deleted folders.
+
+use serde_json::json;
+use tokio::time::sleep;
+use zephyrfs_client::{CopyOptions, Files, ListOptions, Moment, Report, Request, RestoreOptions};
+use zephyrfs_testkit::simulation::in_virtual_time;
+use zephyrfs_testkit::story::World as _;
+
+use crate::files::{ago, mark, put};
+use crate::scene::{MINUTE, Scene};
+
+/// Starts a network that keeps all versions.
+pub(crate) async fn with_history() -> (Scene, Files) {
+    let scene = Scene::of(3, 3, false).await;
+    scene
+        .post(&["policies"], json!({"prefix": "", "keep_deleted": "30d"}))
+        .await;
+    let files = scene.world.files();
+    (scene, files)
+}
+
+pub(crate) async fn rename(files: &Files, source: &str, target: &str) {
+    let mut options = CopyOptions::default();
+    options.recursive = true;
+    let report = files.rename(source, target, &options).await.unwrap();
+    assert!(report.failures.is_empty(), "{report:?}");
+}
+
+async fn restore(files: &Files, id: &str, options: &RestoreOptions) -> Report {
+    let report = files.restore(id, options).await.unwrap();
+    assert!(report.failures.is_empty(), "{report:?}");
+    report
+}
+
+/// Returns the ids and sizes below a prefix, as one text.
+async fn content(files: &Files, prefix: &str, at: Option<Moment>) -> String {
+    let mut options = ListOptions::default();
+    options.recursive = true;
+    options.at = at;
+    let listing = files.list_with(prefix, 100, &options).await.unwrap();
+    let all = listing.files.iter();
+    Vec::from_iter(all.map(|file| format!("{}={}", file.file_id, file.file_size))).join(" ")
+}
+
+/// Returns the size and the earlier id of each version below a prefix.
+async fn versions(scene: &Scene, prefix: &str) -> Vec<(i64, String)> {
+    let request = Request::get(["deleted-files"]).query("prefix", prefix);
+    let page = scene.world.operator().send(&request, MINUTE).await.unwrap().body;
+    let mut versions = Vec::new();
+    for version in page["items"].as_array().unwrap() {
+        let size = version["file"]["file_size"].as_i64().unwrap();
+        versions.push((size, version["earlier_id"].as_str().unwrap().to_owned()));
+    }
+    versions
+}
+
+#[test]
+fn versions_follow_a_file_through_several_renames() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        // Another file had this name before.
+        put(&files, "d/scan", 9).await;
+        files.delete("d/scan").await.unwrap();
+        mark().await;
+        put(&files, "d/scan", 1).await;
+        let moment = mark().await;
+        put(&files, "d/scan", 2).await;
+        rename(&files, "d/scan", "d/draft").await;
+        put(&files, "d/draft", 3).await;
+        rename(&files, "d/draft", "e/letter").await;
+        put(&files, "d/scan", 8).await;
+        put(&files, "d/scan", 7).await;
+
+        let expected = [(1, "d/scan".to_owned()), (2, "d/draft".to_owned())];
+        assert_eq!(versions(&scene, "e/letter").await, expected);
+        let file = files.open("e/letter", ago(moment)).await.unwrap();
+        assert_eq!(file.read(.., &mut Vec::new()).await.unwrap(), 1);
+
+        let mut options = RestoreOptions::default();
+        restore(&files, "e/letter", &options).await;
+        assert_eq!(content(&files, "", None).await, "d/scan=7 e/letter=2");
+        options.within = Some(moment.elapsed());
+        restore(&files, "e/letter", &options).await;
+        assert_eq!(content(&files, "", None).await, "d/scan=7 e/letter=1");
+    });
+}
+
+#[test]
+fn renamed_folder_keeps_its_deleted_files_and_its_moments() {
+    in_virtual_time(async {
+        let (_scene, files) = with_history().await;
+        for id in ["old/a", "old/gone/b", "old/left"] {
+            put(&files, id, 1).await;
+        }
+        let moment = mark().await;
+        put(&files, "old/a", 2).await;
+        put(&files, "old/left", 2).await;
+        files.delete("old/gone/b").await.unwrap();
+        rename(&files, "old/left", "elsewhere").await;
+        for (source, target) in [("old", "middle"), ("middle", "new")] {
+            mark().await;
+            rename(&files, source, target).await;
+        }
+
+        let then = "new/a=1 new/gone/b=1 new/left=1";
+        assert_eq!(content(&files, "new/", ago(moment)).await, then);
+        assert_eq!(content(&files, "new/gone/", ago(moment)).await, "new/gone/b=1");
+        let mut options = RestoreOptions::default();
+        restore(&files, "new", &options).await;
+        assert_eq!(
+            content(&files, "", None).await,
+            "elsewhere=2 new/a=2 new/gone/b=1"
+        );
+        options.at = ago(moment);
+        options.delete = true;
+        restore(&files, "new", &options).await;
+        assert_eq!(content(&files, "", None).await, format!("elsewhere=2 {then}"));
+    });
+}
+
+#[test]
+fn moving_one_file_is_no_rename_of_its_folder() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        for id in ["inbox/a", "inbox/b", "inbox/spam"] {
+            put(&files, id, 1).await;
+        }
+        files.delete("inbox/spam").await.unwrap();
+        mark().await;
+        rename(&files, "inbox/a", "done/a").await;
+        files.delete("inbox/b").await.unwrap();
+        assert!(versions(&scene, "done/").await.is_empty());
+    });
+}
+
+#[test]
+fn deleted_folder_returns_with_what_it_held() {
+    // Some clients delete a folder file by file, without saying so.
+    for is_announced in [true, false] {
+        in_virtual_time(async {
+            let (_scene, files) = with_history().await;
+            put(&files, "d/of-an-earlier-folder", 1).await;
+            files.delete_folder("d", false).await.unwrap();
+            mark().await;
+            for id in ["d/a", "d/b", "d/s/c", "d/s/d"] {
+                put(&files, id, 1).await;
+            }
+            for id in ["d/a", "d/s/c"] {
+                files.delete(id).await.unwrap();
+            }
+            if is_announced {
+                files.delete_folder("d", false).await.unwrap();
+            } else {
+                sleep(MINUTE).await;
+                for id in ["d/b", "d/s/d"] {
+                    files.delete(id).await.unwrap();
+                }
+            }
+            let report = restore(&files, "d", &RestoreOptions::default()).await;
+            assert_eq!(content(&files, "", None).await, "d/b=1 d/s/d=1");
+            assert!(report.notices[0].contains("stay deleted: 3"), "{report:?}");
+        });
+    }
+}
+
+#[test]
+fn deleted_file_is_not_hidden_by_one_that_passed_through_its_name() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        put(&files, "d/report", 1).await;
+        put(&files, "d/draft", 2).await;
+        files.delete("d/report").await.unwrap();
+        mark().await;
+        rename(&files, "d/draft", "d/report").await;
+        rename(&files, "d/report", "d/draft").await;
+        assert!(
+            versions(&scene, "d/draft")
+                .await
+                .iter()
+                .all(|(size, _)| *size == 2)
+        );
+        restore(&files, "d", &RestoreOptions::default()).await;
+        assert_eq!(content(&files, "", None).await, "d/draft=2 d/report=1");
+    });
+}
