@@ -19,8 +19,10 @@ spec:
               app.kubernetes.io/name: coordinator
       ports:
         - port: 8092
-    # gRPC and REST: from everywhere, because storage nodes may run anywhere. Restrict the sources if you know them.
-    - ports:
+    # gRPC and REST: only from this namespace, because every caller can change data. The secure overlays open them.
+    - from:
+        - podSelector: {}
+      ports:
         - port: 8080
         - port: 8090
     # Metrics: from all pods. Probes come from the pod's own machine, which is always allowed.

@@ -55,6 +55,7 @@ scripts/check-manifests compares the result with that of kustomize.
 {{- end -}}
 {{- end -}}
 {{- if $values.tls.enabled -}}
+{{- $objects = append $objects ($files.Get (printf "%s/secure/networkpolicy.yaml" $overlay) | fromYaml) -}}
 {{- $patch := ($files.Get (printf "%s/secure/tls.yaml" $overlay) | fromYaml).spec.template.spec -}}
 {{- $env = concat $env (index $patch.containers 0).env -}}
 {{- $_ := set $container "volumeMounts" (concat $container.volumeMounts (index $patch.containers 0).volumeMounts) -}}

@@ -67,6 +67,19 @@ def policies_select_the_pods(objects: Objects, _facts: Facts) -> Iterator[str]:
             yield f"no NetworkPolicy allows connections to port {port}"
 
 
+def open_apis_stay_in_the_namespace(objects: Objects, _facts: Facts) -> Iterator[str]:
+    if objects.are_storage_nodes():
+        return
+    is_enforced = objects.environment().get("AUTH_MODE") == "enforce"
+    for port in (8080, 8090):
+        rules = [rule for rule in objects.ingress() if "ports" not in rule or {"port": port} in rule["ports"]]
+        is_open = any(set(source) != {"podSelector"} for rule in rules for source in rule.get("from", [{}]))
+        if is_open and not is_enforced:
+            yield f"port {port} is open to other namespaces without authentication"
+        if is_enforced and not is_open:
+            yield f"nodes outside the namespace cannot reach port {port}"
+
+
 def pod_is_restricted(objects: Objects, facts: Facts) -> Iterator[str]:
     pod = objects.pod
     if pod.get("automountServiceAccountToken") is not False:
@@ -151,6 +164,7 @@ RULES: list[Rule] = [
     services_select_the_pods,
     tls_ports_are_declared,
     policies_select_the_pods,
+    open_apis_stay_in_the_namespace,
     pod_is_restricted,
     containers_are_restricted,
     resources_are_set,

@@ -182,6 +182,7 @@ VIOLATIONS = [
     (STATEFUL_SET, "mountPath: /data", "mountPath: /dat", "/data is not a persistent volume"),
     (STATEFUL_SET, "              memory: 512Mi", "              cpu: 500m", "a limit of 500m CPUs"),
     (POLICY, "        - port: 8091", "        - port: 8099", "no NetworkPolicy allows connections to port 8091"),
+    (POLICY, "- podSelector: {}", "- namespaceSelector: {}", "port 8080 is open to other namespaces"),
     (MONITOR, "port: metrics", "port: http", "selects 0 Services"),
     # Rendered manifests for PostgreSQL.
     (DEPLOYMENT, "replicas: 2", "replicas: 1", "only 1 instance"),
