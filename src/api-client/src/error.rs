@@ -92,6 +92,9 @@ pub enum ClientError {
         index: u64,
         failures: Vec<String>,
     },
+    /// The nodes with a chunk have no more traffic for readers of public files and holders of links.
+    #[error("the storage nodes have used up this month's traffic for visitors")]
+    NoTrafficForVisitors,
     /// The id looks like a hash, but is not the content's hash.
     #[error("the content has the hash {0}, which differs from the id: the file may have been replaced")]
     IdMismatch(blake3::Hash),

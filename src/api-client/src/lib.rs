@@ -49,6 +49,6 @@ pub use zephyrfs_proto::rest;
 pub use zephyrfs_tls::{ClientFiles, CredentialArgs, Credentials, TlsError, Token};
 #[doc(hidden)]
 pub use {
-    nodes::{ChunkPart, Wanted},
+    nodes::{ChunkPart, Visit, Wanted},
     replicas::Replicas,
 };

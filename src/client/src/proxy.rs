@@ -35,6 +35,7 @@ use crate::report::Outcome;
 use crate::transfer::Transfer;
 use crate::transfer::files::{Files, Proxied};
 use crate::transfer::shortcuts::FirstChunk;
+use crate::transfer::visitors::Visitor;
 
 /// Outlasts an election, and ends before callers usually give up.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -125,6 +126,16 @@ impl Caller {
     pub fn only_public(mut self) -> Self {
         if let Some(proxied) = &mut self.files.proxied {
             proxied.is_public = true;
+        }
+        self.into_visitor()
+    }
+
+    /// Makes the reads of a caller count against the share of the nodes' traffic that visitors have.
+    #[must_use]
+    pub fn into_visitor(mut self) -> Self {
+        if let Some(proxied) = &mut self.files.proxied {
+            let refusals = Arc::clone(&proxied.refused_visitors);
+            proxied.visitor = Some(Arc::new(Visitor::new(refusals)));
         }
         self
     }

@@ -60,6 +60,7 @@ pub(crate) enum Code {
     SignatureDoesNotMatch,
     SlowDown,
     Unauthenticated,
+    VisitorTrafficExceeded,
     XAmzContentSHA256Mismatch,
 }
 
@@ -121,6 +122,7 @@ impl Code {
             Self::BucketNotEmpty | Self::OperationAborted => StatusCode::CONFLICT,
             Self::PreconditionFailed => StatusCode::PRECONDITION_FAILED,
             Self::InvalidRange => StatusCode::RANGE_NOT_SATISFIABLE,
+            Self::VisitorTrafficExceeded => StatusCode::TOO_MANY_REQUESTS,
             Self::InternalError => StatusCode::INTERNAL_SERVER_ERROR,
             Self::NotImplemented => StatusCode::NOT_IMPLEMENTED,
             Self::ServiceUnavailable | Self::SlowDown => StatusCode::SERVICE_UNAVAILABLE,
@@ -241,6 +243,10 @@ impl From<ClientError> for Failure {
             ClientError::Spool(SpoolError::Io(error)) => {
                 Code::SlowDown.with(format!("the gateway cannot use its TMPDIR: {error}"))
             }
+            ClientError::NoTrafficForVisitors => Code::VisitorTrafficExceeded.tell(
+                "This month's traffic for public files and links is used up. Try again next month, or ask the \
+                 file's owner for another way to get it.",
+            ),
             error @ ClientError::IdMismatch(_) => Code::BadDigest.with(error),
             error @ ClientError::TooFewCopies { .. } => Code::ServiceUnavailable.with(format!(
                 "{error} (a network with one node needs a policy with --copies 1)"

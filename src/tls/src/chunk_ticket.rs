@@ -23,6 +23,9 @@ const PREFIX: &str = "zfc_";
 pub const NEEDS_TICKET: &str =
     "use a ticket from this network's coordinator; if the client is older than 0.19, upgrade it";
 
+/// The holder of the tickets for public files. Nodes limit the traffic of such readers.
+pub const VISITOR_HOLDER: &str = "visitor";
+
 /// Number of shared signatures that a node remembers.
 const MAX_REMEMBERED: usize = 4_096;
 

@@ -39,6 +39,7 @@ pub use accept::{Acceptor, ServerStream};
 pub use certificates::{Certificates, Expiry, NewFiles};
 pub use chunk_ticket::{
     ChunkOperation, ChunkTicket, NEEDS_TICKET, Receipt, TicketChecker, TicketHead, TicketKey, TicketPlace,
+    VISITOR_HOLDER,
 };
 pub use client_files::{ClientFiles, TrustedAuthorities, for_joined_node, is_joined_node, unverified};
 pub use client_info::ClientInfo;

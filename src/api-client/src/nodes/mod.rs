@@ -9,6 +9,7 @@ mod joined;
 mod pools;
 mod request;
 mod shards;
+mod visit;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ use joined::JoinedNodes;
 use pools::Pools;
 use request::NodeRequest;
 pub use shards::ShardPart;
+pub use visit::Visit;
 
 /// Default of the maximum time without progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -87,6 +89,7 @@ pub struct NodeClient {
     batches: Arc<Batches>,
     /// The caller's transport replaces the network, also for joined nodes.
     has_transport: bool,
+    visit: Option<Visit>,
 }
 
 impl NodeClient {
@@ -126,6 +129,7 @@ impl NodeClient {
             batches: Arc::default(),
             server_name: None,
             has_transport: false,
+            visit: None,
         }
     }
 
@@ -161,6 +165,13 @@ impl NodeClient {
         self.pools.stop_reuse();
         self.batches = Arc::default();
         self
+    }
+
+    /// Tells nodes if the reads are for a visitor.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_visit(self, visit: Option<Visit>) -> Self {
+        Self { visit, ..self }
     }
 
     /// Returns a client that shows only this ticket of the coordinator.
@@ -410,7 +421,8 @@ impl NodeClient {
     pub async fn get_sized(&self, address: &str, chunk: &str, size: u64) -> Result<Download, NodeError> {
         let watch = self.watch(address, 0);
         let mut batched = None;
-        if size <= batch::MAX_CHUNK as u64 {
+        // A batch mixes callers, and nodes count the reads of visitors separately.
+        if size <= batch::MAX_CHUNK as u64 && self.visit.is_none() {
             batched = Some(Box::pin(self.send_with_others(address, chunk, None, Wanted::default())).await?);
         }
         let response = match batched.as_mut().and_then(|batched| batched.response.take()) {

@@ -6,6 +6,7 @@ use zephyrfs_runtime::text::ends_in_folder;
 use zephyrfs_tls::Token;
 
 use super::pools::Pools;
+use super::visit::VISITOR;
 use super::{NodeClient, NodeError};
 use crate::transport::TransportError;
 
@@ -22,6 +23,9 @@ impl NodeClient {
         let mut builder = pools.fresh.client.request(method, url);
         if let Some(ticket) = ticket {
             builder = builder.header(AUTHORIZATION, ticket.header());
+        }
+        if let Some(visit) = self.visit {
+            builder = builder.header(VISITOR, visit.as_str());
         }
         Ok(NodeRequest {
             builder,

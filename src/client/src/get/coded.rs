@@ -83,6 +83,11 @@ impl Reader {
         let began = Instant::now();
         let suspects = &self.transfer.suspects;
         let assembly = assemble((chunk.hash, chunk.stored_size), &shards, open).await?;
+        if let Some(visitor) = self.transfer.visitor()
+            && assembly.content.is_some()
+        {
+            visitor.begin();
+        }
         for at in assembly.silent {
             suspects.blame_if_silent(&holders[at].id, began);
         }

@@ -1,6 +1,6 @@
 //! Gets one chunk from any node that has it: chooses the copy, and tries others if that fails.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ use crate::transfer::node_list::{ListedNode, NodeList};
 use crate::transfer::speeds::{Load, time_at};
 use crate::transfer::suspects::NodeFailure;
 use crate::transfer::tickets::ChunkOfFile;
+use crate::transfer::visitors::Visitor;
 
 /// Attempts with a new list of nodes, while a chunk is moved or a node returns.
 const ATTEMPTS: u32 = 3;
@@ -60,6 +61,8 @@ pub(crate) struct Failures {
     shards: Shards,
     /// These have asked to try again. They get no further request before the next pause.
     busy: BTreeMap<String, NodeFailure>,
+    /// These have no more traffic for visitors.
+    closed_to_visitors: BTreeSet<String>,
 }
 
 impl Reader {
@@ -69,6 +72,10 @@ impl Reader {
         chunk: &StoredChunk,
         buffer: B,
     ) -> Result<B, ClientError> {
+        let _turn = match self.transfer.visitor() {
+            Some(visitor) => visitor.turn().await,
+            None => None,
+        };
         let mut receiver = Receiver::new(buffer);
         let mut overtaken = Vec::new();
         let mut may_move = true;
@@ -178,6 +185,10 @@ impl Reader {
             backoff.wait(&self.transfer.files, &busy).await?;
         }
         self.check_current(chunk).await?;
+        let mut sources = holders.iter().chain(shards.keys());
+        if sources.any(|node| failures.closed_to_visitors.contains(node)) {
+            return Err(ClientError::NoTrafficForVisitors);
+        }
         // That an unlisted node lacks the chunk is no news.
         let mut reasons = failures.reasons;
         reasons.retain(|node, _| holders.contains(node) || chunk.holders.contains(node));
@@ -355,6 +366,9 @@ impl Reader {
                         suspects.blame_if_silent(&slower.id, since);
                         candidates.push_back(slower);
                     }
+                    if let Some(visitor) = self.transfer.visitor() {
+                        visitor.begin();
+                    }
                     load.begin(download.part().size(chunk.stored_size));
                     return Ok(Some(Opened { node, download, load }));
                 }
@@ -365,7 +379,11 @@ impl Reader {
 
     /// Returns false for a node that has hung, or wants no request now.
     pub(crate) fn may_ask(&self, node: &ListedNode, failures: &mut Failures) -> bool {
-        if failures.busy.contains_key(&node.id) {
+        let visitor = self.transfer.visitor();
+        if visitor.is_some_and(|visitor| visitor.is_unwelcome_at(&node.id)) {
+            failures.closed_to_visitors.insert(node.id.clone());
+        }
+        if failures.busy.contains_key(&node.id) || failures.closed_to_visitors.contains(&node.id) {
             return false;
         }
         match self.transfer.suspects.failure(&node.id) {
@@ -383,6 +401,14 @@ impl Reader {
     /// Records that a node has not begun to send.
     pub(crate) fn note_refusal(&self, node: &ListedNode, error: &NodeError, failures: &mut Failures) {
         let suspects = &self.transfer.suspects;
+        // The node still serves users, so it is no suspect.
+        if let Some(visitor) = self.transfer.visitor()
+            && error.is_out_of_traffic()
+        {
+            visitor.note_refusal(&node.id);
+            failures.closed_to_visitors.insert(node.id.clone());
+            return;
+        }
         if error.is_busy() {
             let failure = suspects.blame_for(&node.id, error);
             failures.busy.insert(node.id.clone(), failure);
@@ -438,7 +464,10 @@ impl Reader {
             .tickets(ChunkOperation::Read, subject, &addresses)
             .await
         {
-            Ok(tickets) => Ok(tickets.client(&node.id)),
+            Ok(tickets) => {
+                let visit = self.transfer.visitor().map(Visitor::stage);
+                Ok(tickets.client(&node.id).for_visit(visit))
+            }
             Err(error) => {
                 // With a prefix, there are only tickets for the versions that are kept.
                 if error.is_forbidden() {

@@ -11,6 +11,7 @@ use zephyrfs_runtime::Random;
 use super::node_list::NodeList;
 use super::speeds::Speeds;
 use super::suspects::Suspects;
+use super::visitors::{Refusals, Visitor};
 use crate::content::keys::Keys;
 
 /// Default timeout of requests to the coordinator, including retries. A transfer continues after an election.
@@ -127,4 +128,7 @@ pub(crate) struct Proxied {
     pub(crate) has_token: bool,
     /// The caller reads only what is public.
     pub(crate) is_public: bool,
+    pub(crate) refused_visitors: Arc<Refusals>,
+    /// Set if the caller has no credentials of its own.
+    pub(crate) visitor: Option<Arc<Visitor>>,
 }

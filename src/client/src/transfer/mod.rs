@@ -9,6 +9,7 @@ pub(crate) mod shortcuts;
 pub(crate) mod speeds;
 pub(crate) mod suspects;
 pub(crate) mod tickets;
+pub(crate) mod visitors;
 pub(crate) mod window;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,6 +23,7 @@ use growth::Growth;
 use node_list::NodeList;
 use suspects::Suspects;
 use tickets::{KeptTickets, TicketQueue};
+use visitors::Visitor;
 use window::Window;
 
 /// State of one call of [`Files`].
@@ -60,6 +62,10 @@ impl Transfer {
             kept_tickets: KeptTickets::default(),
             growth: Growth::default(),
         }
+    }
+
+    pub(crate) fn visitor(&self) -> Option<&Visitor> {
+        self.files.proxied.as_ref()?.visitor.as_deref()
     }
 
     /// Begins to report progress.

@@ -89,6 +89,14 @@ impl CallerFiles {
         self.public_turn.is_some()
     }
 
+    /// Returns the same rights for the holder of a link, who may use only the visitors' share of the nodes' traffic.
+    pub(crate) fn into_visitor(self) -> Self {
+        Self {
+            caller: self.caller.into_visitor(),
+            ..self
+        }
+    }
+
     fn budgets(&self) -> &Budgets {
         if self.is_public() {
             &self.gateway.public_budgets

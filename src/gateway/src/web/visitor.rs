@@ -157,7 +157,7 @@ async fn open_listed(
     else {
         return Ok(None);
     };
-    let files = gateway.files(link.token, request)?;
+    let files = gateway.files(link.token, request)?.into_visitor();
     let record = record_of(&files, &link.id).await?;
     Ok(Some((files, record)))
 }

@@ -127,7 +127,12 @@ impl Access {
         let expires_at = identity
             .and_then(|identity| identity.expires_at)
             .map_or(usual_end, |end| end.min(usual_end));
-        let holder = holder_of(identity);
+        // Only readers of public files get this far without the credentials that are required.
+        let holder = if identity.is_none() && context.scope.is_enforced() {
+            zephyrfs_tls::VISITOR_HOLDER.to_owned()
+        } else {
+            holder_of(identity)
+        };
         let has = |node: &NodeId, capability: &str| {
             view.nodes
                 .get(node)

@@ -19,6 +19,7 @@ use super::shards::not_found;
 use super::state::ApiState;
 use crate::chunk_id::ChunkId;
 use crate::node::Confirmation;
+use crate::traffic::visit_of;
 
 /// Time for the body to arrive. Clients on slow lines send single chunks.
 const READ_TIME: Duration = Duration::from_secs(10);
@@ -140,6 +141,8 @@ async fn permit(
             headers.insert(header::CONTENT_LENGTH, content.len().into());
             ChunkOperation::Write
         }
+        // Only single reads are counted for visitors, and clients repeat this one as such.
+        None if visit_of(&headers).is_some() => return Err(too_large()),
         None => ChunkOperation::Read,
     };
     state

@@ -21,6 +21,7 @@ use crate::chunk_id::ChunkId;
 use crate::copy_name::CopyName;
 use crate::disk::{ChunkReader, PART};
 use crate::node::{ChunkError, Node, read_checked};
+use crate::traffic::visit_of;
 
 /// Returns the shard that a request asks for; `None` if it wants the whole chunk.
 pub(super) fn requested(headers: &HeaderMap) -> Result<Option<Shard>, ApiError> {
@@ -113,7 +114,8 @@ pub(super) async fn assemble(
         .open(CopyName::of_shard(id, shard), |reader| reader.chunk_size())
         .await?;
     let size = size.ok_or_else(ApiError::not_found)?;
-    let prepared = Arc::clone(node).prepare_assembly((id, size), ticket_in(headers).unwrap_or_default());
+    let ticket = ticket_in(headers).unwrap_or_default();
+    let prepared = Arc::clone(node).prepare_assembly((id, size), ticket, visit_of(headers));
     let assembling = match Box::pin(prepared).await {
         Ok(assembling) => assembling,
         Err(error @ (ChunkError::NoSource(_) | ChunkError::Traffic(_))) => {

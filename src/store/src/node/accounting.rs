@@ -9,7 +9,7 @@ use zephyrfs_runtime::panics::supervise;
 use zephyrfs_runtime::{Throttle, clock};
 
 use super::{ChunkError, Node};
-use crate::disk::DiskError;
+use crate::disk::{Directory, DiskError};
 use crate::disks::Disks;
 use crate::traffic::{Allowance, CalendarMonth, Flow, Month};
 
@@ -138,17 +138,26 @@ pub(super) async fn restore(node: &Node) -> Option<Month> {
 
 /// Returns the newest count, or an empty one; `None` if no disk can be read.
 fn read(disks: &Disks) -> Option<Month> {
-    let volumes = disks.directories().iter().map(|directory| &directory.volume);
+    let directories = disks.directories().iter();
     let mut found = Vec::new();
-    for volume in volumes.filter(|volume| volume.is_present()) {
+    for directory in directories.filter(|directory| directory.volume.is_present()) {
         for offset in OFFSETS {
-            match volume.read_note(FILE, offset, Month::LINE_LENGTH) {
-                Ok(line) => found.push(line.and_then(|line| Month::from_line(&line)).unwrap_or_default()),
+            match read_month(directory, offset) {
+                Ok(month) => found.push(month),
                 Err(error) => tracing::debug!(%error, "Cannot read the month's traffic"),
             }
         }
     }
     found.into_iter().max_by_key(Month::age)
+}
+
+fn read_month(directory: &Directory, offset: u64) -> Result<Month, DiskError> {
+    let volume = &directory.volume;
+    let line = volume.read_note(FILE, offset, Month::LINE_LENGTH)?;
+    let month = line.and_then(|line| Month::from_line(&line)).unwrap_or_default();
+    let next_offset = offset + Month::LINE_LENGTH as u64;
+    let visitors = volume.read_note(FILE, next_offset, Month::VISITORS_LINE_LENGTH)?;
+    Ok(month.with_visitors(&visitors.unwrap_or_default()))
 }
 
 /// Succeeds if one disk has the count.
@@ -157,7 +166,8 @@ async fn save(node: &Node) -> Result<(), ChunkError> {
     if restored.is_none() {
         return Ok(());
     }
-    let line = node.traffic.month().to_line();
+    let month = node.traffic.month();
+    let line = month.to_line() + &month.to_visitors_line();
     let saving = node.on_disks(move |disks| {
         let mut result = Err(DiskError::NotReady);
         for directory in disks

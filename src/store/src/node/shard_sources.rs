@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Code;
 use zephyrfs_agent::Storage as _;
 use zephyrfs_api_client::shards::{BoundedBody, ShardPart, assemble};
-use zephyrfs_api_client::{NodeClient, NodeError};
+use zephyrfs_api_client::{NodeClient, NodeError, Visit};
 use zephyrfs_coding::{Fingerprinter, MAX_CHUNK, Shard};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::task::{Source, Task};
@@ -249,6 +249,7 @@ impl Node {
         self: Arc<Self>,
         (id, size): (ChunkId, u64),
         ticket: &str,
+        visit: Option<Visit>,
     ) -> Result<impl Future<Output = Result<(Vec<u8>, OwnedSemaphorePermit), ChunkError>> + use<>, ChunkError>
     {
         self.traffic.require(Allowance::Available)?;
@@ -275,7 +276,7 @@ impl Node {
                     (id, size),
                     (source, shard),
                     ShardPart::Bytes,
-                    ready(Ok(client.clone())),
+                    ready(Ok(client.clone().for_visit(visit))),
                 );
                 async move { Ok::<_, NodeError>(Box::pin(body).await?.read(shard.length(size))) }
             };

@@ -8,6 +8,7 @@ mod pacer;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod visitors;
 
 use std::io;
 use std::net::IpAddr;
@@ -34,6 +35,7 @@ pub(crate) use month::{CalendarMonth, Month};
 use pacer::Pacer;
 use pacer::Queue;
 pub(crate) use requests::limit_requests;
+pub(crate) use visitors::visit_of;
 
 /// Estimated bytes of a request and of its response without their bodies: headers, and a share of the handshakes.
 const REQUEST_OVERHEAD: u64 = 700;
@@ -190,6 +192,7 @@ impl Traffic {
     pub(crate) fn restore(&self, mut saved: Month) {
         self.change(|counts| {
             saved.used.add(counts.month.used);
+            saved.for_visitors = saved.for_visitors.saturating_add(counts.month.for_visitors);
             counts.month = saved;
         });
     }

@@ -30,11 +30,16 @@ pub(crate) struct Month {
     /// Time for which the node has run in it.
     uptime: Duration,
     pub(crate) used: Flow,
+    /// The part of `used` that visitors have caused.
+    pub(crate) for_visitors: u64,
 }
 
 impl Month {
     /// Length of [`Self::to_line`].
     pub(crate) const LINE_LENGTH: usize = 5 * 21 + 17;
+
+    /// Length of [`Self::to_visitors_line`].
+    pub(crate) const VISITORS_LINE_LENGTH: usize = 2 * 21 + 17;
 
     /// Begins the next month if the calendar shows a later one, or the node has run for `longest`.
     ///
@@ -65,8 +70,28 @@ impl Month {
             self.used.sent,
             self.used.received,
         ];
-        let text = numbers.map(|number| format!("{number:020}")).join(" ");
-        format!("{text} {:.16}\n", blake3::hash(text.as_bytes()).to_hex())
+        line_of(&numbers)
+    }
+
+    /// Returns the line that follows [`Self::to_line`]. Releases before 0.20 neither read nor replace it.
+    pub(crate) fn to_visitors_line(self) -> String {
+        line_of(&[self.number, self.for_visitors])
+    }
+
+    /// Adds the count of visitors, unless its line is damaged or from another month.
+    pub(crate) fn with_visitors(self, line: &[u8]) -> Self {
+        let count = str::from_utf8(line)
+            .ok()
+            .and_then(|text| text.split(' ').nth(1)?.parse().ok());
+        let month = Self {
+            for_visitors: count.unwrap_or_default(),
+            ..self
+        };
+        if month.to_visitors_line().as_bytes() == line {
+            month
+        } else {
+            self
+        }
     }
 
     /// Returns `None` if the line is damaged.
@@ -81,7 +106,15 @@ impl Month {
                 sent: next()?,
                 received: next()?,
             },
+            for_visitors: 0,
         };
         (month.to_line().as_bytes() == line).then_some(month)
     }
+}
+
+/// Returns numbers of a fixed width, and their checksum.
+fn line_of(numbers: &[u64]) -> String {
+    let fields: Vec<_> = numbers.iter().map(|number| format!("{number:020}")).collect();
+    let text = fields.join(" ");
+    format!("{text} {:.16}\n", blake3::hash(text.as_bytes()).to_hex())
 }

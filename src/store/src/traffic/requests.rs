@@ -1,5 +1,6 @@
 //! Applies the owner's limits to all requests that cross the line.
 
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -9,13 +10,16 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
+use futures::TryStreamExt as _;
 use percent_encoding::percent_decode_str;
+use zephyrfs_api_client::Visit;
 use zephyrfs_api_client::proofs::{CHALLENGE, PROVEN_RANGE, ProvenRange};
 use zephyrfs_api_client::shards::SHARD;
 use zephyrfs_coding::Shard;
 use zephyrfs_server::http::Direct;
 use zephyrfs_tls::ClientInfo;
 
+use super::visitors::{ShareUsedUp, visit_of};
 use super::{Allowance, Direction, Flow, OutOfTraffic, Queue};
 use crate::chunk_id::ChunkId;
 use crate::node::{MAX_DOWNLOADED, Node};
@@ -63,7 +67,7 @@ impl Kind {
         }
     }
 
-    fn refuse(self, error: OutOfTraffic) -> Response {
+    fn refuse(self, error: &dyn Display) -> Response {
         let status = match (self, StatusCode::from_u16(BANDWIDTH_LIMIT_EXCEEDED)) {
             (Self::Read(_), Ok(status)) => status,
             _ => StatusCode::INSUFFICIENT_STORAGE,
@@ -98,9 +102,16 @@ async fn limit(State(node): State<Arc<Node>>, mut request: Request, next: Next) 
             Body::from_stream(traffic.pace(Direction::Received, queue.clone(), kind.worst_allowance(), parts))
         });
     }
-    let mut response = respond(&node, kind, ip, request, next)
-        .await
-        .unwrap_or_else(|error| kind.refuse(error));
+    let visit = visit_of(request.headers()).filter(|_| matches!(kind, Kind::Read(_)));
+    let responded = match visit {
+        Some(visit) => respond_to_visitor(&node, visit, request, next)
+            .await
+            .map_err(|error| kind.refuse(&error)),
+        None => respond(&node, kind, ip, request, next)
+            .await
+            .map_err(|error| kind.refuse(&error)),
+    };
+    let mut response = responded.unwrap_or_else(|refusal| refusal);
 
     let size = response.body().size_hint().exact();
     let has_chunks =
@@ -113,10 +124,39 @@ async fn limit(State(node): State<Arc<Node>>, mut request: Request, next: Next) 
     if let Some(size) = size {
         response.headers_mut().insert(header::CONTENT_LENGTH, size.into());
     }
+    let worst = if visit.is_some() {
+        Allowance::Available
+    } else {
+        Allowance::Reserve
+    };
     response.map(|body| {
         let parts = body.into_data_stream();
-        Body::from_stream(traffic.pace(Direction::Sent, queue, Allowance::Reserve, parts))
+        Body::from_stream(traffic.pace(Direction::Sent, queue, worst, parts))
     })
+}
+
+async fn respond_to_visitor(
+    node: &Node,
+    visit: Visit,
+    request: Request,
+    next: Next,
+) -> Result<Response, ShareUsedUp> {
+    let response = next.run(request).await;
+    if !response.status().is_success() {
+        return Ok(response);
+    }
+    let (mut head, body) = response.into_parts();
+    let stated = head.headers.get(header::CONTENT_LENGTH);
+    let stated = stated.and_then(|length| length.to_str().ok()?.parse().ok());
+    // A response without a length cannot be counted in advance.
+    let size = stated.or(body.size_hint().exact()).ok_or(ShareUsedUp)?;
+    let mut claim = node.traffic().claim_for_visitor(visit, size)?;
+    head.headers.insert(header::CONTENT_LENGTH, size.into());
+    let parts = body.into_data_stream().map_ok(move |part| {
+        claim.note_sent(part.len());
+        part
+    });
+    Ok(Response::from_parts(head, Body::from_stream(parts)))
 }
 
 async fn respond(

@@ -9,6 +9,7 @@ use futures::{StreamExt as _, stream};
 use procfs_core::FromRead as _;
 use procfs_core::net::RouteEntries;
 use tokio::time::Instant;
+use zephyrfs_api_client::Visit;
 
 use super::{Allowance, CalendarMonth, Direction, Flow, Lan, Month, Queue, Traffic};
 use crate::Limits;
@@ -156,4 +157,44 @@ fn only_neighbors_behind_the_same_router_are_in_the_lan() {
     ] {
         assert!(!lan.contains(ip.parse().unwrap()), "{ip}");
     }
+}
+
+fn limited_to_100_mb() -> Arc<Traffic> {
+    Traffic::new(Limits {
+        monthly_traffic: Some(100_000_000),
+        ..Limits::default()
+    })
+}
+
+#[test]
+fn visitors_get_a_quarter_whose_end_is_for_downloads_that_have_begun() {
+    let traffic = limited_to_100_mb();
+    let claim_all = |visit| -> Vec<_> {
+        std::iter::from_fn(|| traffic.claim_for_visitor(visit, 1_000_000).ok()).collect()
+    };
+    let mut new = claim_all(Visit::New);
+    let continued = claim_all(Visit::Continued);
+    assert_eq!((new.len(), continued.len()), (14, 9));
+
+    new[0].note_sent(1_000_000);
+    drop((new, continued));
+    let month = traffic.month();
+    assert!((1_080_000..1_120_000).contains(&month.for_visitors), "{month:?}");
+
+    let saved = Month::from_line(month.to_line().as_bytes()).unwrap();
+    let line = month.to_visitors_line();
+    assert_eq!(line.len(), Month::VISITORS_LINE_LENGTH);
+    assert_eq!(saved.with_visitors(line.as_bytes()), month);
+    traffic.tick(DAY * 32, None);
+    assert_eq!(traffic.month().with_visitors(line.as_bytes()).for_visitors, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn visitors_never_get_the_reserve() {
+    let traffic = limited_to_100_mb();
+    send(&traffic, 1, 81_000_000).await;
+    assert_eq!(traffic.allowance(), Allowance::Available);
+    assert!(traffic.claim_for_visitor(Visit::New, 1).is_err());
+    assert!(traffic.claim_for_visitor(Visit::Continued, 3_000_000).is_err());
+    assert!(traffic.claim_for_visitor(Visit::Continued, 1_000_000).is_ok());
 }
