@@ -35,6 +35,7 @@ RUN apt-get update \
     && install --directory --owner=65532 --group=65532 /data
 COPY --from=build /built/coordinator /built/store /built/gateway /usr/local/bin/
 USER 65532:65532
+# This also counts as a configuration, so the coordinator listens on all addresses, and published ports work.
 ENV DATA_PATH=/data
 # Without CONFIG_PATH the coordinator reads config.yaml in its working directory, if the file exists. If CONFIG_PATH
 # were set here, a container without the file would not start.

@@ -36,7 +36,8 @@ grpc:
   # public_addresses: [coordinator-1.example:8080]
   # Relays for nodes that accept no connections (GRPC_RELAYS). Default: port 9400 on the hosts of the replicas.
   # relays: [relay-1.example:9400]
-  # IP address to listen on. Default: all IPv4 and IPv6 addresses. The other ports have the same setting.
+  # IP address to listen on. Default: all IPv4 and IPv6 addresses, but 127.0.0.1 without this file or any other setting.
+  # The other ports have the same setting.
   # listen_address: 127.0.0.1
   # A connection of this age is closed once its requests finish. The client reconnects, possibly to a new replica.
   max_connection_age: 30m
@@ -51,10 +52,10 @@ http:
   # HTTP_PORT, --http-port
   port: 8090
   # listen_address: 127.0.0.1
-  # Origins of web pages that may call the REST API. "*" allows all, an empty list none.
-  cors_origins: ["*"]
+  # Origins of other web pages that may call the REST API (HTTP_CORS_ORIGINS). "*" allows every page that anyone visits.
+  # cors_origins: [https://console.example]
   # Without authentication, the REST API and the health port answer only under these host names, localhost and IP addresses
-  # (HTTP_ALLOWED_HOSTS). This keeps out foreign web pages. Default: all names.
+  # (HTTP_ALLOWED_HOSTS). Without a list, browsers may also use the name of this machine, and other programs any name.
   # allowed_hosts: [coordinator.example]
   # Proxies whose X-Forwarded-For header identifies the client in the audit log.
   # trusted_proxies: [10.0.0.1]
@@ -182,6 +183,9 @@ tls:
 auth:
   # off, log (all requests are allowed, but missing permissions are logged) or enforce (AUTH_MODE).
   mode: off
+  # Unless the mode is enforce, callers with public addresses are refused, except for registered storage nodes and these
+  # addresses and networks (AUTH_TRUSTED_NETWORKS). They can then change all data. "*" allows all.
+  # trusted_networks: [203.0.113.0/24]
   # Has no effect; storage nodes always need tickets (AUTH_LEGACY_NODE_ACCESS).
   legacy_node_access: false
   # OpenID Connect provider whose tokens are accepted too, the audience that they must have, and the claim with the role.

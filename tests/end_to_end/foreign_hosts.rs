@@ -16,7 +16,11 @@ async fn get(client: &Rest, url: &str, headers: &[(&str, &str)]) -> (StatusCode,
 
 #[tokio::test(flavor = "multi_thread")]
 async fn coordinator_answers_only_under_the_listed_names() {
-    let node = TestNode::start_with(&[("HTTP_ALLOWED_HOSTS", "coordinator-1,proxy.example")], &[]).await;
+    let settings = [
+        ("HTTP_ALLOWED_HOSTS", "coordinator-1,proxy.example"),
+        ("HTTP_CORS_ORIGINS", "*"),
+    ];
+    let node = TestNode::start_with(&settings, &[]).await;
     let rest = node.rest();
     let files = format!("{}/api/v1/files", rest.base());
     let page = format!("{}/docs/", rest.base());
@@ -37,7 +41,7 @@ async fn coordinator_answers_only_under_the_listed_names() {
             "{body}"
         );
     }
-    // The default of `http.cors_origins` must not let the page in by the address instead.
+    // The origin `*` must not let the page in by the address instead.
     for (origin, expected) in [
         ("https://other.example", 403),
         ("http://localhost:3000", 200),
@@ -52,11 +56,13 @@ async fn coordinator_answers_only_under_the_listed_names() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn coordinator_without_a_list_answers_its_proxy_under_any_name() {
+async fn coordinator_without_a_list_answers_only_programs_under_any_name() {
     let node = TestNode::start().await;
     let rest = node.rest();
     let files = format!("{}/api/v1/files", rest.base());
     assert_eq!(get(&rest, &files, &[FOREIGN]).await.0, 200);
+    let from_a_browser = [FOREIGN, ("accept-language", "en")];
+    assert_eq!(get(&rest, &files, &from_a_browser).await.0, 403);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -217,9 +217,9 @@ def test_bucket_may_be_in_the_host_name(network, gateway, key, s3, bucket):
     for version in ("s3v4", "s3"):
         assert send(hosted, "s3.example", "put_object", version, Key=f"other/{version}").ok
     assert "other/s3v4" in send(hosted, "s3.example", "list_objects_v2", "s3v4").text
-    for target, domain in [(gateway, "localhost"), (hosted, "files.example")]:
+    for target, domain in [(gateway, "localhost"), (hosted, "files.example"), (gateway, "unknown.example")]:
         assert send(target, domain, "put_object", "s3v4", Key=f"{bucket}/wrong").status_code == 400
-    assert send(gateway, "unknown.example", "list_objects_v2", "s3v4").status_code == 405
+    assert send(gateway, "unknown.example", "list_objects_v2", "s3v4").status_code == 400
     assert [item["Key"] for item in s3.list_objects_v2(Bucket=bucket)["Contents"]] == ["other/s3", "other/s3v4"]
 
 

@@ -85,6 +85,8 @@ spec:
             - {name: COORDINATOR_ENDPOINT, value: "{{ ternary "https" "http" .Values.tls.enabled }}://coordinator.{{ .Release.Namespace }}.svc:8090"}
             - {name: GATEWAY_LISTEN, value: "[::]:8070"}
             - {name: GATEWAY_S3_LISTEN, value: "[::]:8071"}
+            # Unlike the other names of the Service, this one could be mistaken for a bucket and a host.
+            - {name: GATEWAY_S3_DOMAINS, value: "gateway.{{ .Release.Namespace }}"}
             - {name: GATEWAY_METRICS_LISTEN, value: "[::]:8072"}
             - {name: GATEWAY_SHUTDOWN_TIMEOUT, value: "{{ $shutdown }}s"}
             - {name: GATEWAY_KEY_FILE, value: /secrets/shared.key}

@@ -1,4 +1,4 @@
-//! Refuses requests under host names that `http.allowed_hosts` does not list, on all HTTP ports.
+//! Refuses requests under host names that a foreign web page may own, on all HTTP ports.
 
 use axum::Json;
 use axum::extract::{Request, State};
@@ -21,7 +21,7 @@ pub async fn refuse_foreign_hosts(
         error: "foreign host".to_owned(),
         details: format!(
             "without authentication, the coordinator does not answer under the name {name:.253}; \
-             to allow it, add the name to http.allowed_hosts (HTTP_ALLOWED_HOSTS)"
+             to allow it, add the name to http.allowed_hosts (HTTP_ALLOWED_HOSTS), which must then list all its names"
         ),
     };
     (StatusCode::FORBIDDEN, Json(body)).into_response()

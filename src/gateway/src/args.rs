@@ -29,7 +29,7 @@ pub(crate) struct Args {
     /// IP address and port of the S3 API [default: none]
     #[arg(long, env = "GATEWAY_S3_LISTEN", value_name = "ADDRESS")]
     pub(crate) s3_listen: Option<SocketAddr>,
-    /// Host name of the S3 API below which buckets have their own names, as in BUCKET.NAME; can be repeated [default: buckets are only in paths]
+    /// Host name of the S3 API below which buckets have their own names, as in BUCKET.NAME; buckets in paths work there too. Can be repeated [default: buckets are only in paths]
     #[arg(long, env = "GATEWAY_S3_DOMAINS", value_name = "NAME", value_delimiter = ',', value_parser = domain)]
     pub(crate) s3_domain: Vec<String>,
     /// File from `coordinator key create` that all gateways share, for links and S3 keys [default: links end with this process]
@@ -72,7 +72,7 @@ pub(crate) struct Args {
     /// Origin of other web pages that may use the gateway; can be repeated
     #[arg(long, env = "GATEWAY_CORS_ORIGINS", value_name = "ORIGIN", value_delimiter = ',', value_parser = origin)]
     pub(crate) cors_origin: Vec<HeaderValue>,
-    /// Host name that works without authentication, besides `localhost` and IP addresses; can be repeated, and `*` allows all [default: none on loopback addresses, otherwise all]
+    /// Host name that works without authentication, besides `localhost` and IP addresses; can be repeated, and `*` allows all [default: none on loopback addresses; otherwise the machine's name for browsers, and all names for other programs]
     #[arg(long, env = "GATEWAY_ALLOW_HOSTS", value_name = "NAME", value_delimiter = ',')]
     pub(crate) allow_host: Vec<String>,
     /// URL of the status page, as browsers reach it [default: the first endpoint]

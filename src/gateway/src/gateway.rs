@@ -62,7 +62,15 @@ pub(crate) struct Gateway {
     pub(crate) cors_origins: Vec<HeaderValue>,
     /// Names under which callers need no token.
     hosts: AllowedHosts,
-    is_open: Mutex<Option<(Instant, Result<bool>)>>,
+    authentication: Mutex<Option<(Instant, Result<Authentication>)>>,
+}
+
+/// The coordinators' `auth.mode`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Authentication {
+    Off,
+    Logged,
+    Enforced,
 }
 
 impl Gateway {
@@ -115,13 +123,15 @@ impl Gateway {
                 .or_else(|| args.common.endpoint.urls().next())
                 .unwrap_or_default(),
             hosts: allowed_hosts(args),
-            is_open: Mutex::default(),
+            authentication: Mutex::default(),
         })
     }
 
     /// Returns the files as the sender of a request may use them.
     pub(crate) fn files(self: &Arc<Self>, token: Option<Token>, request: &Parts) -> Result<CallerFiles> {
-        if token.is_none() && !self.s3_hosts.includes(&request.headers) {
+        // Without a list, visitors of a secure cluster may use any name. The ports protect an open cluster.
+        let has_list = matches!(self.hosts, AllowedHosts::Listed(_));
+        if has_list && token.is_none() && !self.s3_hosts.includes(&request.headers) {
             self.hosts.check(&request.headers)?;
         }
         let address = request
@@ -134,6 +144,14 @@ impl Gateway {
             wants_content: request.method == Method::GET,
             public_turn: None,
         })
+    }
+
+    /// Like [`Self::files`], for an S3 key. Every web page knows the key without a token.
+    pub(crate) fn s3_files(self: &Arc<Self>, token: Option<Token>, request: &Parts) -> Result<CallerFiles> {
+        if token.is_none() && !self.s3_hosts.includes(&request.headers) {
+            self.hosts.check(&request.headers)?;
+        }
+        self.files(token, request)
     }
 
     /// Returns the files that everybody may read.
@@ -153,10 +171,10 @@ impl Gateway {
         !self.encryption.is_empty()
     }
 
-    /// Refuses a foreign host name while authentication is off. Coordinators then accept any text as a token.
+    /// Refuses a foreign host name unless authentication is enforced. Coordinators otherwise accept any text as a token.
     pub(crate) async fn check_host(&self, headers: &HeaderMap) -> Result<()> {
         if let Err(foreign) = self.hosts.check(headers)
-            && self.ask_if_open(AUTHENTICATION_AGE).await?
+            && self.authentication(AUTHENTICATION_AGE).await? != Authentication::Enforced
         {
             return Err(foreign.into());
         }
@@ -165,14 +183,14 @@ impl Gateway {
 
     /// Returns true if a coordinator confirms that authentication is off.
     pub(crate) async fn is_open(&self) -> Result<bool> {
-        self.ask_if_open(ANSWER_AGE).await
+        Ok(self.authentication(ANSWER_AGE).await? == Authentication::Off)
     }
 
-    /// Like [`Self::is_open`]. The answer that authentication is on may have this age.
-    async fn ask_if_open(&self, max_age_if_on: Duration) -> Result<bool> {
-        let mut known = self.is_open.lock().await;
+    /// Asks a coordinator. The answer that authentication is on may have this age.
+    async fn authentication(&self, max_age_if_on: Duration) -> Result<Authentication> {
+        let mut known = self.authentication.lock().await;
         if let Some((at, answer)) = &*known {
-            let max_age = if matches!(answer, Ok(false)) {
+            let max_age = if matches!(answer, Ok(Authentication::Logged | Authentication::Enforced)) {
                 max_age_if_on
             } else {
                 ANSWER_AGE
@@ -182,15 +200,10 @@ impl Gateway {
             }
         }
         let answer = match self.proxy.caller(None, None).api().cluster_status().await {
-            Ok(status) => Ok(status.auth_is_off),
-            Err(error)
-                if matches!(
-                    error.status(),
-                    Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)
-                ) =>
-            {
-                Ok(false)
-            }
+            Ok(status) if status.auth_is_off => Ok(Authentication::Off),
+            Ok(_) => Ok(Authentication::Logged),
+            Err(error) if error.status() == Some(StatusCode::UNAUTHORIZED) => Ok(Authentication::Enforced),
+            // A refusal of the gateway's own address says what to set.
             Err(error) => Err(error.into()),
         };
         known.insert((Instant::now(), answer)).1.clone()
@@ -214,7 +227,10 @@ fn allowed_hosts(args: &Args) -> AllowedHosts {
     let has_names = args.allow_host.iter().any(|name| !name.is_empty());
     if is_local || has_names {
         AllowedHosts::only(&args.allow_host)
+    } else if args.tls_cert.is_some() {
+        // Browsers refuse the certificate under a foreign name.
+        AllowedHosts::All
     } else {
-        AllowedHosts::default()
+        AllowedHosts::Unlisted
     }
 }

@@ -80,8 +80,10 @@ pub(crate) fn run(
 /// Serves until a signal arrives.
 pub(crate) async fn serve_all(args: &Args) -> Result<(), StartError> {
     let mut signals = StopSignals::listen()?;
-    let gateway = Arc::new(Gateway::new(args)?);
+    let mut gateway = Gateway::new(args)?;
     let certificates = load_certificates(args)?;
+    gateway.s3_hosts.certificates.clone_from(&certificates);
+    let gateway = Arc::new(gateway);
 
     let tasks = Tasks::default();
     let following = Arc::clone(&gateway);

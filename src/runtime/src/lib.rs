@@ -9,6 +9,7 @@ pub mod files;
 pub mod interfaces;
 pub mod json_field;
 pub mod memory;
+pub mod networks;
 pub mod panics;
 mod random;
 pub mod settings;

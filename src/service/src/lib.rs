@@ -49,7 +49,7 @@ pub use health::{
     ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, RepairStatus, TaskCount, Why, WhyCopy,
 };
 pub use nodes::{
-    ActiveNodesQuery, HeartbeatOutcome, NetworkStats, NetworkStatus, NetworkSummary, NodeDetails,
+    ActiveNodesQuery, HeartbeatOutcome, NetworkStats, NetworkStatus, NetworkSummary, NodeDetails, NodeHosts,
     NodeListQuery, NodeRegistration, NodeWithRoutes, Nodes, RegisteredNode,
 };
 pub use repair::{

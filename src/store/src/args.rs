@@ -38,7 +38,7 @@ pub(crate) struct Args {
         required = true
     )]
     pub(crate) data: Vec<PathBuf>,
-    /// Address to listen on [default: port 9000 on all IPv4 and IPv6 addresses]
+    /// Address to listen on [default: port 9000 on all IPv4 and IPv6 addresses; on 127.0.0.1 if the coordinators are there without TLS, and there is no --advertise]
     #[arg(long, env = "STORE_LISTEN", value_name = "ADDRESS")]
     pub(crate) listen: Option<SocketAddr>,
     /// Host and port at which clients and other nodes reach this one [default: the host name, or the --listen address; with --join, the node finds its addresses itself]
@@ -89,7 +89,7 @@ pub(crate) struct Args {
     /// Time after which a disk that does not answer counts as failed
     #[arg(long, env = "STORE_DISK_TIMEOUT", value_name = "TIME", default_value = "30s", value_parser = duration)]
     pub(crate) disk_timeout: Duration,
-    /// Callers allowed to read and store chunks [default: `clients` with a certificate or a token, otherwise `everybody`]
+    /// Callers allowed to read and store chunks [default: `clients` with a certificate or a token, otherwise everybody whose address the coordinators admit]
     #[arg(long, env = "STORE_ACCESS", value_enum)]
     pub(crate) access: Option<Access>,
     /// Minimum level of log messages

@@ -110,7 +110,10 @@ class Page(webdriver.Chrome):
 
 @contextlib.contextmanager
 def browser(downloads):
-    """A browser with a new profile. It fails the test if a script of the page has thrown an error."""
+    """A browser with a new profile, for which names below `test` lead to 127.0.0.1.
+
+    It fails the test if a script of the page has thrown an error.
+    """
     options = webdriver.ChromeOptions()
     options.binary_location = shutil.which("chromium")
     # The only servers are those of the test, whose CA is new.
@@ -121,7 +124,7 @@ def browser(downloads):
         "disable-dev-shm-usage",
         "hide-scrollbars",
         "window-size=1200,900",
-        "host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+        "host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     ):
         options.add_argument(f"--{option}")
     preferences = {

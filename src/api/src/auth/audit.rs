@@ -25,6 +25,8 @@ pub(super) struct Origin {
     pub(super) identity: Option<Arc<Identity>>,
     pub(super) reach: Reach,
     pub(super) address: Option<IpAddr>,
+    /// A public address that is admitted only if the request comes from a registered node.
+    pub(super) outsider: Option<IpAddr>,
     pub(super) trace: Trace,
     /// What an administrative change asks for. Handlers add it, because only they decode the request.
     pub(super) detail: Mutex<String>,
@@ -69,6 +71,15 @@ impl Caller for Origin {
 
     fn is_enforced(&self) -> bool {
         self.gate.is_enforced()
+    }
+
+    fn check_outsider(&self, node: &str) -> Result<(), String> {
+        let (Some(address), Some(outsiders)) = (self.outsider, self.gate.outsiders()) else {
+            return Ok(());
+        };
+        outsiders
+            .recognize(address, node)
+            .map_err(|denied| denied.to_string())
     }
 
     fn report_refusal(&self, reason: &dyn fmt::Display) {

@@ -1,6 +1,6 @@
 //! Addresses of clients behind proxies.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use axum::http::HeaderMap;
 
@@ -20,6 +20,26 @@ impl TrustedProxies {
                 .map(|address| address.to_canonical())
                 .collect(),
         )
+    }
+
+    /// Returns all addresses that a request has passed, except those of trusted proxies. A sender that adds false ones
+    /// cannot hide its own, so any proxy or gateway may name its client here.
+    pub(super) fn path<'r>(
+        &'r self,
+        sender: IpAddr,
+        headers: &'r HeaderMap,
+    ) -> impl Iterator<Item = IpAddr> + 'r {
+        let values = headers.get_all(FORWARDED_FOR).into_iter();
+        let items = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+        let forwarded = items.filter_map(|item| {
+            let text = str::from_utf8(item).ok()?.trim();
+            let with_port = text.parse::<SocketAddr>().map(|address| address.ip());
+            with_port.or_else(|_| text.trim_matches(['[', ']']).parse()).ok()
+        });
+        std::iter::once(sender)
+            .chain(forwarded)
+            .map(|address| address.to_canonical())
+            .filter(|address| !self.0.contains(address))
     }
 
     /// Returns the address of the client. `sender` has the connection.

@@ -1,13 +1,14 @@
 //! Decides about every request, before it is decoded.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use axum::http::{HeaderMap, StatusCode};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use zephyrfs_runtime::clock;
+use zephyrfs_runtime::networks::Networks;
 use zephyrfs_service::{Caller, Identity, Reach, Scope, Service, is_own_token};
 use zephyrfs_tls::{ClientInfo, Subject};
 use zephyrfs_trace::{Stage, StageTimer, Trace};
@@ -17,6 +18,7 @@ use super::doubt::{CATCH_UP_TIMEOUT, Doubt};
 use super::forwarded::TrustedProxies;
 use super::lapse::{Lapse, wait_for_lapse};
 use super::operations::Operation;
+use super::outsiders::Outsiders;
 use super::provider::Provider;
 use super::tokens::{TokenResult, Tokens, token_in};
 use crate::metrics::AccessMetrics;
@@ -45,6 +47,8 @@ struct Rules {
     proxies: TrustedProxies,
     metrics: Option<AccessMetrics>,
     tokens: Tokens,
+    /// Set if callers with public addresses are refused.
+    outsiders: OnceLock<Outsiders>,
     revocations_confirmed_at: Mutex<Option<Instant>>,
 }
 
@@ -82,6 +86,7 @@ impl Gate {
             proxies,
             metrics,
             tokens: Tokens::new(provider),
+            outsiders: OnceLock::new(),
             revocations_confirmed_at: Mutex::default(),
         }))
     }
@@ -89,6 +94,60 @@ impl Gate {
     /// Creates a gate that is open for everybody.
     pub fn open() -> Self {
         Self::new(AuthMode::Off, TrustedProxies::default(), None, None)
+    }
+
+    /// Refuses callers that have no credentials and a public address outside these networks, unless they are registered nodes.
+    pub fn refuse_outsiders(&self, trusted: Networks) {
+        self.0.outsiders.get_or_init(|| Outsiders::new(trusted));
+    }
+
+    pub(super) fn outsiders(&self) -> Option<&Outsiders> {
+        self.0.outsiders.get()
+    }
+
+    /// Returns true if [`Self::look_up_nodes`] must run before a request can be decided.
+    pub(crate) fn needs_nodes(&self, client: Option<&ClientInfo>, headers: &HeaderMap) -> bool {
+        let (Some(outsiders), Some(sender)) = (self.outsiders(), client.and_then(|client| client.address))
+        else {
+            return false;
+        };
+        let mut path = self.0.proxies.path(sender.ip(), headers);
+        path.any(|address| outsiders.is_outside(address)) && outsiders.is_stale()
+    }
+
+    /// Reads the addresses of the registered nodes.
+    pub(crate) async fn look_up_nodes(&self) {
+        if let (Some(outsiders), Some(service)) = (self.outsiders(), self.0.tokens.service()) {
+            outsiders.refresh(service).boxed().await;
+        }
+    }
+
+    /// Checks the addresses of a caller without credentials. Returns one that is admitted only for a registered node.
+    fn check_addresses(
+        &self,
+        operation: Operation,
+        client: Option<&ClientInfo>,
+        headers: &HeaderMap,
+    ) -> Result<Option<IpAddr>, Denied> {
+        let (Some(outsiders), Some(sender)) = (self.outsiders(), client.and_then(|client| client.address))
+        else {
+            return Ok(None);
+        };
+        let path = self.0.proxies.path(sender.ip(), headers);
+        let mut unknown =
+            path.filter(|address| outsiders.is_outside(*address) && !outsiders.is_of_node(*address));
+        let Some(address) = unknown.next() else {
+            return Ok(None);
+        };
+        if !outsiders.knows_nodes() {
+            let reason =
+                "this replica cannot check the caller's public address now; retry, or use another replica";
+            return Err(Denied::Unconfirmed(reason.to_owned()));
+        }
+        if operation.introduces_node() && unknown.all(|other| other == address) {
+            return Ok(Some(address));
+        }
+        Err(outsiders.refuse(address))
     }
 
     /// Returns true if missing permissions lead to denials.
@@ -161,7 +220,7 @@ impl Gate {
         })
     }
 
-    /// Returns the checked token of a request. The future does not borrow the request.
+    /// Returns the checked token of a request, and looks up what else [`Self::admit`] needs. The future does not borrow the request.
     pub fn checked_token(
         &self,
         client: Option<&ClientInfo>,
@@ -172,8 +231,12 @@ impl Gate {
             Some(RequestToken::Unchecked(_)) => self.address(client, headers),
             Some(RequestToken::Checked(_)) | None => None,
         };
+        let needs_nodes = self.needs_nodes(client, headers);
         let gate = self.clone();
         async move {
+            if needs_nodes {
+                gate.look_up_nodes().await;
+            }
             match token? {
                 RequestToken::Checked(token) => Some(token),
                 RequestToken::Unchecked(token) => Some(gate.check(token, address).await),
@@ -203,6 +266,11 @@ impl Gate {
         } else {
             identify(client, token)
         };
+        let outsider = if identity.is_ok() || operation.is_open_to_outsiders() {
+            None
+        } else {
+            self.check_addresses(operation, client, headers)?
+        };
         let reach = match &identity {
             _ if operation.permission.is_nothing() || self.0.mode == AuthMode::Off => Ok(Reach::All),
             Ok(identity) => identity
@@ -217,6 +285,7 @@ impl Gate {
             identity: identity.ok(),
             reach: reach.unwrap_or(Reach::All),
             address: self.address(client, headers),
+            outsider,
             // The health port does not follow its requests.
             trace: Trace::current().unwrap_or_else(|| start_trace(headers)),
             detail: Mutex::default(),
@@ -227,7 +296,7 @@ impl Gate {
                 return Err(denied);
             }
         }
-        if let Some(client) = client.filter(|_| !operation.permission.is_nothing()) {
+        if let Some(client) = client.filter(|_| !operation.permission.is_nothing() && outsider.is_none()) {
             client.note_admission();
         }
         Ok(Admitted {
@@ -352,6 +421,12 @@ pub enum Denied {
     /// The keys of the provider cannot be read, for this reason.
     #[error("this replica cannot check the token now: {0}")]
     NoKeys(String),
+    /// Authentication is off, and the caller comes from the internet.
+    #[error(
+        "this coordinator has no authentication, so it refuses the public address {0}; enable TLS and auth.mode: enforce, \
+         or add the address to auth.trusted_networks (AUTH_TRUSTED_NETWORKS) on all replicas"
+    )]
+    PublicAddress(IpAddr),
     /// The client lacks a permission.
     #[error("{caller} must not call {operation}: it needs the role {needed}")]
     Forbidden {
@@ -371,7 +446,7 @@ impl Denied {
             Self::Unknown | Self::InvalidToken(_) | Self::RevokedCertificate => {
                 (StatusCode::UNAUTHORIZED, "unauthenticated")
             }
-            Self::Forbidden { .. } => (StatusCode::FORBIDDEN, "forbidden"),
+            Self::Forbidden { .. } | Self::PublicAddress(_) => (StatusCode::FORBIDDEN, "forbidden"),
             Self::TooManyFailures => (StatusCode::TOO_MANY_REQUESTS, "too many failures"),
             Self::Unavailable | Self::NoKeys(_) | Self::Unconfirmed(_) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "unavailable")

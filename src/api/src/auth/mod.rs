@@ -9,6 +9,7 @@ mod forwarded;
 mod gate;
 mod lapse;
 mod operations;
+mod outsiders;
 mod provider;
 mod signatures;
 #[cfg(test)]

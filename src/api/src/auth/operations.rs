@@ -160,6 +160,16 @@ impl Operation {
         self.name == "GetPublicFile"
     }
 
+    /// Returns true if a call tells only what every caller may know. Public files do not count, because they name their nodes.
+    pub(super) fn is_open_to_outsiders(self) -> bool {
+        matches!(self.name, "Welcome" | "Health")
+    }
+
+    /// Returns true for the calls with which a node begins. The service checks the id in each before it acts.
+    pub(super) fn introduces_node(self) -> bool {
+        matches!(self.name, "RegisterNode" | "NodeHeartbeat" | "HeartbeatStream")
+    }
+
     /// Returns true if a call can last much longer than a token.
     pub(crate) fn is_stream(self) -> bool {
         matches!(

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderName, Request, Response};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header};
 use futures::FutureExt as _;
 use futures::future::{Either, OptionFuture, ready};
 use tonic::Status;
@@ -145,12 +145,19 @@ fn operation(path: &str) -> Operation {
     }
 }
 
+/// With TLS, a browser speaks HTTP/2, and a page can send a message as plain text. For the type of gRPC it needs a permission,
+/// which only a proxy for gRPC-Web gives.
+fn is_from_web_page(headers: &HeaderMap) -> bool {
+    let is_grpc = |stated: &HeaderValue| stated.as_bytes().starts_with(b"application/grpc");
+    headers.contains_key(header::ORIGIN) && !headers.get(header::CONTENT_TYPE).is_some_and(is_grpc)
+}
+
 fn denial(denied: &Denied) -> Status {
     match denied {
         Denied::Unknown | Denied::InvalidToken(_) | Denied::RevokedCertificate => {
             Status::unauthenticated(denied.to_string())
         }
-        Denied::Forbidden { .. } => Status::permission_denied(denied.to_string()),
+        Denied::Forbidden { .. } | Denied::PublicAddress(_) => Status::permission_denied(denied.to_string()),
         Denied::TooManyFailures => Status::resource_exhausted(denied.to_string()),
         Denied::Unavailable | Denied::NoKeys(_) | Denied::Unconfirmed(_) => {
             Status::unavailable(denied.to_string())
@@ -208,16 +215,25 @@ impl Parts {
             Ok(slot) => slot,
             Err(status) => return self.reject(&request, status),
         };
+        if is_from_web_page(request.headers()) {
+            return self.reject(
+                &request,
+                Status::permission_denied("web pages must use the REST API"),
+            );
+        }
+        let client = request.extensions().get::<ClientInfo>();
+        let needs_nodes = self.gate.needs_nodes(client, request.headers());
         match self.gate.token(request.headers()) {
-            None => self.serve(request, slot, None, trace),
-            Some(RequestToken::Checked(token)) => self.serve(request, slot, Some(token), trace),
-            Some(RequestToken::Unchecked(token)) => {
-                let client = request.extensions().get::<ClientInfo>();
-                let address = self.gate.address(client, request.headers());
+            None if !needs_nodes => self.serve(request, slot, None, trace),
+            Some(RequestToken::Checked(token)) if !needs_nodes => {
+                self.serve(request, slot, Some(token), trace)
+            }
+            _ => {
+                let checking = self.gate.checked_token(client, request.headers());
                 let dispatcher = Arc::clone(self);
                 async move {
-                    let token = dispatcher.gate.check(token, address).await;
-                    dispatcher.serve(request, slot, Some(token), trace).await
+                    let token = checking.await;
+                    dispatcher.serve(request, slot, token, trace).await
                 }
                 .boxed()
             }
@@ -348,7 +364,18 @@ impl Parts {
 
 #[cfg(test)]
 mod tests {
-    use super::is_coordinator_path;
+    use super::{HeaderMap, header, is_coordinator_path, is_from_web_page};
+
+    #[test]
+    fn simple_request_of_a_page_is_no_call() {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::CONTENT_TYPE, "text/plain".parse().unwrap());
+        assert!(!is_from_web_page(&headers));
+        headers.insert(header::ORIGIN, "https://other.example".parse().unwrap());
+        assert!(is_from_web_page(&headers));
+        headers.insert(header::CONTENT_TYPE, "application/grpc+proto".parse().unwrap());
+        assert!(!is_from_web_page(&headers));
+    }
 
     #[test]
     fn only_paths_of_the_coordinator_service_match() {

@@ -9,87 +9,47 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use zephyrfs_server::http::AllowedHosts;
+use zephyrfs_server::http::{AllowedHosts, is_from_other_origin, is_navigation};
 
 use super::api_error::ApiError;
 use super::cors::allows_all;
 
-/// Set by browsers, but only for HTTPS and localhost. Pages cannot change it.
-const FETCH_SITE: &str = "sec-fetch-site";
-
-/// The web pages that may use the API.
+/// The web pages that may use the API, besides those of this server.
 #[derive(Clone, Debug)]
-pub(super) struct Pages {
-    writers: Writers,
-    /// Narrows the origin `*`. Otherwise a foreign page would need no host name: it could call 127.0.0.1 directly.
-    hosts: AllowedHosts,
+pub(super) enum Pages {
+    Listed(Arc<[String]>),
+    /// The origin `*`. A list of host names narrows it, because a foreign page needs no name to call 127.0.0.1.
+    All(AllowedHosts),
+    /// The origin `*` while clients need credentials. Browsers would add a certificate to the writes of every page.
+    AllReaders,
 }
 
 impl Pages {
     pub(super) fn new(origins: &[String], need_credentials: bool, hosts: AllowedHosts) -> Self {
-        Self {
-            writers: Writers::new(origins, need_credentials),
-            hosts: if allows_all(origins) {
-                hosts
-            } else {
-                AllowedHosts::default()
-            },
-        }
-    }
-
-    /// Returns true if a page must neither read nor write.
-    fn exclude(&self, headers: &HeaderMap) -> bool {
-        let Some(origin) = headers.get(header::ORIGIN) else {
-            return false;
-        };
-        let origin = origin.to_str().unwrap_or_default();
-        !self.hosts.includes_origin(origin) && is_from_other_origin(headers)
-    }
-}
-
-/// Origins whose pages may write.
-#[derive(Clone, Debug)]
-enum Writers {
-    All,
-    /// These, and pages of this server.
-    Only(Arc<[String]>),
-}
-
-impl Writers {
-    /// `["*"]` stands for all origins, but not if clients need credentials: browsers would add them to requests of every
-    /// page.
-    fn new(origins: &[String], need_credentials: bool) -> Self {
         match (allows_all(origins), need_credentials) {
-            (true, false) => Self::All,
-            (true, true) => Self::Only(Arc::default()),
-            (false, _) => Self::Only(origins.into()),
+            (true, false) => Self::All(hosts),
+            (true, true) => Self::AllReaders,
+            (false, _) => Self::Listed(origins.into()),
         }
     }
 
-    /// Returns true if a write with these headers comes from a page of another origin. Programs send no origin.
-    fn exclude(&self, headers: &HeaderMap) -> bool {
-        let Self::Only(origins) = self else {
-            return false;
-        };
+    /// Returns what the page that has sent a request must not do; `None` if the request is allowed.
+    fn forbid(&self, method: &Method, headers: &HeaderMap) -> Option<&'static str> {
+        let is_read = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
+        if !is_from_other_origin(headers) || (is_read && is_navigation(headers)) {
+            return None;
+        }
         let origin = headers.get(header::ORIGIN);
-        let is_listed = origin.is_some_and(|origin| origins.iter().any(|allowed| origin == allowed));
-        !is_listed && is_from_other_origin(headers)
+        let origin = origin.and_then(|origin| origin.to_str().ok()).unwrap_or_default();
+        match self {
+            Self::Listed(origins) if origins.iter().any(|listed| listed == origin) => None,
+            Self::Listed(_) => Some("use this coordinator"),
+            Self::All(hosts) if hosts.includes_origin(origin) => None,
+            Self::All(_) => Some("use this coordinator, because http.allowed_hosts does not list their name"),
+            Self::AllReaders if is_read => None,
+            Self::AllReaders => Some("change data"),
+        }
     }
-}
-
-/// Returns true if a request comes from a page that this server has not served.
-fn is_from_other_origin(headers: &HeaderMap) -> bool {
-    // Text that is no ASCII equals nothing below.
-    let text = |name: &str| headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    if let Some(site) = text(FETCH_SITE) {
-        return !matches!(site, "same-origin" | "none");
-    }
-    let host = text(header::HOST.as_str()).unwrap_or_default();
-    let is_own = |origin: &str| {
-        let origin_host = origin.split_once("://").map(|(_, host)| host);
-        origin_host.is_some_and(|origin_host| origin_host.eq_ignore_ascii_case(host))
-    };
-    text(header::ORIGIN.as_str()).is_some_and(|origin| !is_own(origin))
 }
 
 /// Middleware that refuses requests from pages of foreign origins.
@@ -98,12 +58,7 @@ pub(super) async fn refuse_foreign_pages(
     request: Request,
     next: Next,
 ) -> Response {
-    let is_read = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
-    let forbidden = if pages.exclude(request.headers()) {
-        "use this coordinator, because http.allowed_hosts does not list their name"
-    } else if !is_read && pages.writers.exclude(request.headers()) {
-        "change data"
-    } else {
+    let Some(forbidden) = pages.forbid(request.method(), request.headers()) else {
         return next.run(request).await;
     };
     let origin = request.headers().get(header::ORIGIN);
@@ -118,21 +73,25 @@ pub(super) async fn refuse_foreign_pages(
 
 #[cfg(test)]
 mod tests {
-    use axum::http::{HeaderMap, HeaderName, HeaderValue};
+    use axum::http::{HeaderMap, HeaderName, HeaderValue, Method};
 
-    use super::Writers;
+    use super::{AllowedHosts, Pages};
 
-    fn excluded(origins: &[&str], headers: &[(&'static str, &'static str)]) -> bool {
-        let origins: Vec<String> = origins.iter().map(|&origin| origin.to_owned()).collect();
+    const HOST: (&str, &str) = ("host", "files.example:8090");
+
+    fn pages(origin: &str, need_credentials: bool) -> Pages {
+        Pages::new(&[origin.to_owned()], need_credentials, AllowedHosts::default())
+    }
+
+    fn excluded(pages: &Pages, method: &Method, headers: &[(&'static str, &'static str)]) -> bool {
         let header = |&(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value));
         let headers: HeaderMap = headers.iter().map(header).collect();
-        Writers::new(&origins, false).exclude(&headers)
+        pages.forbid(method, &headers).is_some()
     }
 
     #[test]
     fn only_pages_of_foreign_origins_are_excluded() {
-        const HOST: (&str, &str) = ("host", "files.example:8090");
-        let allowed = &["https://console.example"];
+        let listed = pages("https://console.example", false);
         for (headers, expected) in [
             // Programs, and pages of this server.
             (vec![HOST], false),
@@ -164,22 +123,36 @@ mod tests {
             (vec![HOST, ("sec-fetch-site", "cross-site")], true),
             (vec![HOST, ("sec-fetch-site", "same-site")], true),
         ] {
-            assert_eq!(excluded(allowed, &headers), expected, "{headers:?}");
-            assert!(!excluded(&["*"], &headers), "{headers:?}");
+            for method in [Method::GET, Method::POST] {
+                assert_eq!(
+                    excluded(&listed, &method, &headers),
+                    expected,
+                    "{method} {headers:?}"
+                );
+                assert!(!excluded(&pages("*", false), &method, &headers), "{headers:?}");
+            }
         }
     }
 
     #[test]
-    fn open_default_ends_when_clients_need_credentials() {
-        let all = Writers::new(&["*".to_owned()], true);
-        let headers = |origin: &'static str| -> HeaderMap {
-            let header = |(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value));
-            [("host", "files.example"), ("origin", origin)]
-                .map(header)
-                .into_iter()
-                .collect()
-        };
-        assert!(all.exclude(&headers("https://other.example")));
-        assert!(!all.exclude(&headers("https://files.example")), "its own pages");
+    fn foreign_page_may_link_to_the_status_page() {
+        let listed = pages("https://console.example", false);
+        let link = [
+            HOST,
+            ("sec-fetch-site", "cross-site"),
+            ("sec-fetch-mode", "navigate"),
+        ];
+        assert!(!excluded(&listed, &Method::GET, &link));
+        assert!(excluded(&listed, &Method::POST, &link));
+    }
+
+    #[test]
+    fn all_origins_may_only_read_when_clients_need_credentials() {
+        let all = pages("*", true);
+        let foreign = [HOST, ("origin", "https://other.example")];
+        assert!(excluded(&all, &Method::POST, &foreign));
+        assert!(!excluded(&all, &Method::GET, &foreign));
+        let own = [HOST, ("origin", "https://files.example:8090")];
+        assert!(!excluded(&all, &Method::POST, &own));
     }
 }

@@ -202,7 +202,7 @@ impl Default for RestOptions {
             max_body_size: 4 << 20,
             body_memory: BodyMemory::default(),
             request_timeout: Duration::from_secs(30),
-            cors_origins: vec!["*".to_owned()],
+            cors_origins: Vec::new(),
             allowed_hosts: AllowedHosts::default(),
             file_manager_url: String::new(),
         }

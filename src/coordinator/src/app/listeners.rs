@@ -1,7 +1,7 @@
 //! Binds all ports before anything else is opened, because a port in use is the most common startup error.
 
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use tokio::net::TcpListener;
 use zephyrfs_server::listen;
@@ -11,11 +11,16 @@ use crate::config::Config;
 
 /// Listeners of the process.
 pub(super) struct Listeners {
-    pub(super) grpc: TcpListener,
-    pub(super) rest: Option<TcpListener>,
+    pub(super) apis: ApiListeners,
     pub(super) health: TcpListener,
     /// Listener for peers; `None` with a single replica or PostgreSQL.
     pub(super) peers: Option<TcpListener>,
+}
+
+/// Listeners for nodes and clients.
+pub(super) struct ApiListeners {
+    pub(super) grpc: TcpListener,
+    pub(super) rest: Option<TcpListener>,
 }
 
 /// Actual ports of the listeners. The configured ones can be 0.
@@ -27,28 +32,42 @@ pub(super) struct BoundPorts {
     pub(super) peers: Option<u16>,
 }
 
+impl ApiListeners {
+    /// `default` is the address of a port whose setting names none; `None` stands for all addresses.
+    pub(super) fn bind(config: &Config, default: Option<IpAddr>) -> Result<Self, AppError> {
+        let Config { grpc, http, .. } = config;
+        let grpc = bind(
+            "grpc.port",
+            "GRPC_PORT",
+            grpc.port,
+            grpc.listen_address.or(default),
+        )?;
+        let rest = if http.enabled {
+            Some(bind(
+                "http.port",
+                "HTTP_PORT",
+                http.port,
+                http.listen_address.or(default),
+            )?)
+        } else {
+            None
+        };
+        Ok(Self { grpc, rest })
+    }
+}
+
 impl Listeners {
-    /// Binds all ports.
-    pub(super) fn bind(config: &Config) -> Result<Self, AppError> {
-        let Config {
-            grpc,
-            http,
-            health,
-            cluster,
-            ..
-        } = config;
+    /// Binds all ports. Without any configuration, only this machine can reach them.
+    pub(super) fn bind(config: &Config, is_unconfigured: bool) -> Result<Self, AppError> {
+        let Config { health, cluster, .. } = config;
+        let default = is_unconfigured.then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let health = bind(
             "health.metrics_port",
             "METRICS_PORT",
             health.metrics_port,
-            health.listen_address,
+            health.listen_address.or(default),
         )?;
-        let grpc = bind("grpc.port", "GRPC_PORT", grpc.port, grpc.listen_address)?;
-        let rest = if http.enabled {
-            Some(bind("http.port", "HTTP_PORT", http.port, http.listen_address)?)
-        } else {
-            None
-        };
+        let apis = ApiListeners::bind(config, default)?;
         let peers = if config.has_peers() {
             Some(bind(
                 "cluster.peer_port",
@@ -59,18 +78,13 @@ impl Listeners {
         } else {
             None
         };
-        Ok(Self {
-            grpc,
-            rest,
-            health,
-            peers,
-        })
+        Ok(Self { apis, health, peers })
     }
 
     pub(super) fn ports(&self) -> BoundPorts {
         BoundPorts {
-            grpc: port_of(&self.grpc),
-            rest: self.rest.as_ref().and_then(port_of),
+            grpc: port_of(&self.apis.grpc),
+            rest: self.apis.rest.as_ref().and_then(port_of),
             health: port_of(&self.health),
             peers: self.peers.as_ref().and_then(port_of),
         }

@@ -5,6 +5,7 @@
 mod descriptors;
 mod disk_space;
 mod error;
+mod exposure;
 mod listeners;
 mod memory;
 mod opened;
@@ -65,12 +66,17 @@ fn run_logged(loaded: &Loaded, signals: SignalThread) -> Result<(), AppError> {
             "auth.legacy_node_access has no effect, because storage nodes always need tickets; remove it"
         );
     }
+    if loaded.has_sample_origins {
+        tracing::warn!(
+            "http.cors_origins is ignored, because it is unchanged from an earlier sample; list the origins of your web pages there, or delete the comment above it to allow all"
+        );
+    }
     let threads = Threads {
         workers: Some(worker_threads()),
         ..Threads::default()
     };
     let serving = async {
-        match server::run(&loaded.config, signals).await {
+        match server::run(&loaded.config, loaded.is_unconfigured(), signals).await {
             Ok(()) => Ok(()),
             Err(error) => Err(error.with_advice(&loaded.config).await),
         }

@@ -20,7 +20,7 @@ use super::listeners::{BoundPorts, Listeners};
 use super::opened::OpenedEngine;
 use super::parts::Parts;
 use super::tls::Tls;
-use super::{descriptors, previous_server, settings};
+use super::{descriptors, exposure, previous_server, settings};
 use crate::config::Config;
 
 /// Interval between checks for a permanent failure of the engine and for a new leader.
@@ -28,20 +28,26 @@ const ENGINE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 const UPGRADE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Maximum time for which a server without configuration replays its log before it looks for nodes on other machines.
+const RECOVERY_WAIT: Duration = Duration::from_secs(5);
+
 /// Runs the server until a signal stops it or it fails.
-pub(super) async fn run(config: &Config, mut signals: SignalThread) -> Result<(), AppError> {
+pub(super) async fn run(
+    config: &Config,
+    is_unconfigured: bool,
+    mut signals: SignalThread,
+) -> Result<(), AppError> {
     let apis = 1 + usize::from(config.http.enabled);
     let connections =
         descriptors::connection_limits(config.limits.max_connections, apis, !config.has_peers());
     let tls = Tls::load(config)?;
     config.backup_location().check_settings()?;
     previous_server::refuse_new_state(config)?;
-    let listeners = Listeners::bind(config)?;
+    let listeners = Listeners::bind(config, is_unconfigured)?;
     let ports = listeners.ports();
     let metrics = Metrics::new()?;
     let spans = SpanExport::start(config.spans.collector.as_deref(), &config.cluster.name);
-    let open_addresses = settings::open_addresses(config, &listeners);
-    warn_if_open(config, &open_addresses);
+    let peer_address = listeners.peers.as_ref().and_then(|peers| peers.local_addr().ok());
 
     // Serve health checks from the beginning, so that the process is not killed during a long recovery.
     let parts = Parts::start(config, connections, tls.clone(), metrics.clone())?;
@@ -58,11 +64,22 @@ pub(super) async fn run(config: &Config, mut signals: SignalThread) -> Result<()
     let jobs = Jobs::new(opened.engine(), parts.tasks.background.stop_token());
     parts.watch_memory(Arc::clone(&service));
 
+    let mut api_listeners = listeners.apis;
+    if is_unconfigured {
+        // The data of a larger cluster never becomes ready here, but it has the nodes too.
+        if let Ok(recovered) = tokio::time::timeout(RECOVERY_WAIT, opened.wait_until_ready()).await {
+            recovered?;
+        }
+        api_listeners = exposure::keep_serving_nodes(api_listeners, config, &service).await?;
+    }
+    let open_addresses = settings::open_addresses(config, &api_listeners, peer_address);
+    exposure::warn_if_open(config, &open_addresses);
+
     // Requests are accepted before this replica has found its peers. They wait for a leader, or fail with the reason
     // why there is none.
     let body_memory = settings::body_memory(config);
-    let grpc = parts.serve_grpc(listeners.grpc, &service, body_memory.clone())?;
-    if let Some(listener) = listeners.rest {
+    let grpc = parts.serve_grpc(api_listeners.grpc, &service, body_memory.clone())?;
+    if let Some(listener) = api_listeners.rest {
         parts.serve_rest(listener, &service, body_memory, open_addresses)?;
     }
     let serving = async {
@@ -130,16 +147,6 @@ async fn wait_for_upgrade(engine: &dyn Engine) {
             tracing::warn!(reason, "Waiting for the upgrade of the data");
             logged = reason;
         }
-    }
-}
-
-fn warn_if_open(config: &Config, open_addresses: &[String]) {
-    if !open_addresses.is_empty() {
-        tracing::warn!(
-            addresses = open_addresses.join(", "),
-            allowed_web_pages = config.http.cors_origins.join(", "),
-            "Anyone who can reach these addresses can change and delete data; docs/guides/secure-cluster.md explains how to enable TLS and authentication"
-        );
     }
 }
 

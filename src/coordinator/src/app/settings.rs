@@ -1,5 +1,6 @@
 //! Converts the configuration to the options of each component.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,13 +15,14 @@ use zephyrfs_postgres::PasswordFile;
 use zephyrfs_raft::{
     Clock, Files, Formation, Grpc, NoTransport, Options, Peer, StartError, Threads, Timing, Transport,
 };
+use zephyrfs_runtime::networks::Networks;
 use zephyrfs_server::http::{AllowedHosts, ServerOptions};
 use zephyrfs_service::backups::{BackupSettings, NodeBackupSettings};
 use zephyrfs_service::{Limits, OwnAddresses, Settings};
 use zephyrfs_tls::{Acceptor, Port};
 
 use super::error::AppError;
-use super::listeners::{BoundPorts, Listeners};
+use super::listeners::{ApiListeners, BoundPorts};
 use super::opened::Observed;
 use super::tls::Tls;
 use super::{memory, origin};
@@ -222,24 +224,27 @@ pub(super) fn gate(config: &Config, metrics: AccessMetrics) -> Result<Gate, AppE
         })?),
         (None, _) | (_, None) => None,
     };
-    Ok(Gate::new(mode, proxies, Some(metrics), provider))
+    let gate = Gate::new(mode, proxies, Some(metrics), provider);
+    if !gate.is_enforced() {
+        // The list was validated with the configuration.
+        gate.refuse_outsiders(Networks::parse(&auth.trusted_networks).unwrap_or_default());
+    }
+    Ok(gate)
 }
 
 /// Returns the addresses at which everybody may change data.
-pub(super) fn open_addresses(config: &Config, listeners: &Listeners) -> Vec<String> {
-    let Listeners {
-        grpc,
-        rest,
-        health: _,
-        peers,
-    } = listeners;
+pub(super) fn open_addresses(
+    config: &Config,
+    listeners: &ApiListeners,
+    peers: Option<SocketAddr>,
+) -> Vec<String> {
     // Every program that reaches the port for replicas can join the cluster.
-    let peers = peers.as_ref().filter(|_| config.tls.mode != TlsMode::Required);
-    let apis = std::iter::once(grpc).chain(rest.as_ref());
+    let peers = peers.filter(|_| config.tls.mode != TlsMode::Required);
+    let apis = std::iter::once(&listeners.grpc).chain(listeners.rest.as_ref());
     let apis = apis.filter(|_| config.auth.mode != config::AuthMode::Enforce);
     let addresses = apis
-        .chain(peers)
-        .filter_map(|listener| listener.local_addr().ok());
+        .filter_map(|listener| listener.local_addr().ok())
+        .chain(peers);
     addresses.map(|address| address.to_string()).collect()
 }
 
@@ -301,14 +306,17 @@ pub(super) fn rest_options(
 
 /// Returns the host names under which the HTTP ports answer.
 ///
-/// Unlike a gateway, a coordinator on a loopback address allows all names by default, because proxies pass on their own.
+/// Unlike a gateway, a coordinator on a loopback address lets programs use all names by default, because proxies pass on their own.
 pub(super) fn allowed_hosts(config: &Config, gate: &Gate) -> AllowedHosts {
     let names = &config.http.allowed_hosts;
     // A foreign page has no credentials.
-    if names.is_empty() || gate.is_enforced() {
-        return AllowedHosts::default();
+    if gate.is_enforced() {
+        AllowedHosts::All
+    } else if names.is_empty() {
+        AllowedHosts::Unlisted
+    } else {
+        AllowedHosts::only(names)
     }
-    AllowedHosts::only(names)
 }
 
 /// Returns the options of the health server.

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 
 use axum::http::Uri;
 use serde_json::Value as Json;
+use zephyrfs_runtime::networks::Networks;
 use zephyrfs_runtime::settings::Kind;
 use zephyrfs_runtime::{duration, size};
 use zephyrfs_service::backups::Location;
@@ -22,7 +23,7 @@ pub(crate) fn is_secret(kind: &Kind) -> bool {
 pub(crate) fn is_list(kind: &Kind) -> bool {
     matches!(
         kind,
-        Kind::Addresses | Kind::CorsOrigins | Kind::IpAddresses | Kind::HostNames
+        Kind::Addresses | Kind::CorsOrigins | Kind::IpAddresses | Kind::Networks | Kind::HostNames
     )
 }
 
@@ -85,7 +86,7 @@ pub(crate) fn parse(kind: &Kind, text: &str) -> Option<Value> {
             .parse::<HostPort>()
             .ok()
             .map(|address| Value::Text(address.to_string())),
-        Kind::Addresses | Kind::CorsOrigins | Kind::IpAddresses | Kind::HostNames => {
+        Kind::Addresses | Kind::CorsOrigins | Kind::IpAddresses | Kind::Networks | Kind::HostNames => {
             list(kind, text.split(','))
         }
     }
@@ -122,6 +123,7 @@ pub(crate) fn expected(kind: &Kind) -> String {
             Kind::BackupLocation => "a directory, or a bucket such as s3://bucket/folder".to_owned(),
             Kind::Word => "a word without spaces".to_owned(),
             Kind::IpAddresses => "IP addresses such as 10.0.0.1,10.0.0.2".to_owned(),
+            Kind::Networks => "`*`, or IP addresses and networks such as 192.0.2.7,203.0.113.0/24".to_owned(),
             Kind::HostNames => "`*`, or host names without a port, such as localhost,files.example.org".to_owned(),
             Kind::CorsOrigins => "only `*`, or origins such as https://console.example.org".to_owned(),
         }
@@ -134,7 +136,7 @@ fn integer_limits(kind: &Kind) -> Option<RangeInclusive<u64>> {
         Kind::Boolean | Kind::Ratio { .. } | Kind::Duration { .. } | Kind::Path | Kind::Name => None,
         Kind::DatabaseUrl | Kind::Password | Kind::Choice(_) | Kind::Address | Kind::Addresses => None,
         Kind::IpAddress | Kind::IpAddresses | Kind::CorsOrigins | Kind::Issuer | Kind::Word => None,
-        Kind::BackupLocation | Kind::ServerUrl | Kind::HostNames => None,
+        Kind::BackupLocation | Kind::ServerUrl | Kind::Networks | Kind::HostNames => None,
     }
 }
 
@@ -151,6 +153,7 @@ fn list<'t>(kind: &Kind, items: impl Iterator<Item = &'t str>) -> Option<Value> 
     let valid = match kind {
         Kind::Addresses => items.iter().all(|item| item.parse::<HostPort>().is_ok()),
         Kind::IpAddresses => items.iter().all(|item| item.parse::<IpAddr>().is_ok()),
+        Kind::Networks => Networks::parse(&items).is_some(),
         Kind::HostNames => items.iter().all(|item| item == "*" || is_host_name(item)),
         Kind::CorsOrigins => items == ["*"] || items.iter().all(|item| is_cors_origin(item)),
         Kind::Boolean | Kind::Port | Kind::Count { .. } | Kind::Bytes { .. } | Kind::Ratio { .. } => false,

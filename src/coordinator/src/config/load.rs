@@ -31,6 +31,12 @@ const DATABASE_TYPE: &str = "database.type";
 const DATABASE_URL_VARIABLE: &str = "DATABASE_URL";
 const CLUSTER_NAME: &str = "cluster.name";
 
+/// The comments above `cors_origins: ["*"]` in earlier samples of the configuration file, when that was the default.
+const OLD_ORIGIN_COMMENTS: [&str; 2] = [
+    r#"# Origins of web pages that may call the REST API. "*" allows all, an empty list none."#,
+    r#"# Origins whose web pages may call the REST API: "*" is any, an empty list is none."#,
+];
+
 /// Sources of the configuration besides the command line.
 pub(crate) struct Sources<'s> {
     /// Environment variables. An empty one counts as unset, except in a `${NAME}` reference.
@@ -49,6 +55,20 @@ pub(crate) struct Loaded {
     pub(crate) effective: EffectiveSettings,
     /// Configuration file, if one was read.
     pub(crate) file: Option<PathBuf>,
+    /// The file has `cors_origins: ["*"]` from an earlier sample, which was ignored.
+    pub(crate) has_sample_origins: bool,
+}
+
+impl Loaded {
+    /// Returns true if there is no file, and no setting except for the log.
+    pub(crate) fn is_unconfigured(&self) -> bool {
+        let is_set = |setting: &Setting| {
+            let origin = self.effective.get(setting.key).map(|sourced| &sourced.origin);
+            !matches!(origin, None | Some(Origin::Default | Origin::HostName))
+        };
+        self.file.is_none()
+            && !all_settings().any(|setting| is_set(setting) && !setting.key.starts_with("log."))
+    }
 }
 
 /// Loads the configuration.
@@ -57,7 +77,14 @@ pub(crate) struct Loaded {
 /// Returns the first error. An invalid configuration is never used partially.
 pub(crate) fn load(args: &ConfigArgs, sources: &Sources<'_>) -> Result<Loaded, ConfigError> {
     let mut effective = EffectiveSettings::defaults()?;
-    let file = read_document(args, sources)?;
+    let mut file = None;
+    let mut has_sample_origins = false;
+    if let Some((path, text)) = read_text(args, sources)? {
+        let corrected = without_sample_origins(&text);
+        has_sample_origins = corrected.is_some();
+        let document = document::parse(&path, &corrected.unwrap_or(text))?;
+        file = Some((path, document));
+    }
     if let Some((path, document)) = &file {
         apply(
             &mut effective,
@@ -79,14 +106,25 @@ pub(crate) fn load(args: &ConfigArgs, sources: &Sources<'_>) -> Result<Loaded, C
         config,
         effective,
         file: file.map(|(path, _)| path),
+        has_sample_origins,
     })
 }
 
+/// Empties the list of origins that a file has kept from an earlier sample, because its operator has not chosen to admit all web pages.
+/// Returns `None` if it has none.
+fn without_sample_origins(text: &str) -> Option<String> {
+    let mut lines: Vec<&str> = text.lines().collect();
+    let is_sample = |pair: &[&str]| {
+        OLD_ORIGIN_COMMENTS.contains(&pair[0].trim()) && pair[1].trim() == r#"cors_origins: ["*"]"#
+    };
+    let position = lines.windows(2).position(is_sample)? + 1;
+    let emptied = lines[position].replace(r#""*""#, "");
+    lines[position] = &emptied;
+    Some(lines.join("\n"))
+}
+
 /// Reads the given configuration file, or the default one if it exists.
-fn read_document(
-    args: &ConfigArgs,
-    sources: &Sources<'_>,
-) -> Result<Option<(PathBuf, Document)>, ConfigError> {
+fn read_text(args: &ConfigArgs, sources: &Sources<'_>) -> Result<Option<(PathBuf, String)>, ConfigError> {
     let named = args
         .file
         .clone()
@@ -94,10 +132,7 @@ fn read_document(
     let may_be_missing = named.is_none();
     let path = named.unwrap_or_else(|| PathBuf::from(DEFAULT_FILE));
     match (sources.read_file)(&path) {
-        Ok(text) => {
-            let document = document::parse(&path, &text)?;
-            Ok(Some((path, document)))
-        }
+        Ok(text) => Ok(Some((path, text))),
         Err(error) if may_be_missing && error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(ConfigError::Unreadable { path, source }),
     }

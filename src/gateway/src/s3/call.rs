@@ -133,6 +133,7 @@ impl Call {
     pub(super) async fn new(gateway: &Arc<Gateway>, mut request: Parts) -> Result<Self> {
         let query = query_of(&request.uri);
         let address = gateway.s3_hosts.address_of(&request)?;
+        let is_link = !request.headers.contains_key("authorization");
         let now = chrono::Utc::now().timestamp();
         let (credentials, signatures) = match OldLink::of(&request, &query) {
             Some(link) => {
@@ -150,7 +151,10 @@ impl Call {
                 (credentials, Some(signatures))
             }
         };
-        let files = gateway.files(credentials.token, &request)?;
+        let mut files = gateway.s3_files(credentials.token, &request)?;
+        if is_link {
+            files = files.into_visitor();
+        }
         Ok(Self {
             query,
             signatures,
@@ -160,7 +164,7 @@ impl Call {
 
     /// Takes a request without a signature, which can only read public files.
     pub(super) fn public(gateway: &Arc<Gateway>, request: Parts) -> Result<Self> {
-        let address = gateway.s3_hosts.address_of(&request)?;
+        let address = gateway.s3_hosts.public_address_of(&request)?;
         Ok(Self {
             query: query_of(&request.uri),
             ..Self::of_caller(gateway.public_files(&request)?, request, address)?

@@ -122,7 +122,7 @@ impl CrossOrigin {
     pub(super) fn of(gateway: &Arc<Gateway>, request: &Parts) -> Option<Self> {
         let header = |name| text(&request.headers, name);
         let origin = header("origin")?.to_owned();
-        let address = gateway.s3_hosts.address_of(request);
+        let address = gateway.s3_hosts.public_address_of(request);
         let method = header("access-control-request-method").unwrap_or(request.method.as_str());
         Some(Self {
             gateway: Arc::clone(gateway),

@@ -38,6 +38,8 @@ pub enum Kind {
     CorsOrigins,
     /// List of IP addresses, in YAML or separated by commas.
     IpAddresses,
+    /// List of IP addresses, networks such as `10.0.0.0/8`, or `*`, in YAML or separated by commas.
+    Networks,
     /// List of host names or `*`, in YAML or separated by commas.
     HostNames,
     /// URL of an OpenID Connect provider: `https://`, or `http://` on this host.

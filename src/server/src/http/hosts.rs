@@ -4,14 +4,27 @@
 //! and CORS does not apply. Only the `Host` header reveals this, because it still has the page's name.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
 
-/// The host names under which a server without authentication answers. The default allows all names.
+use super::browsers::is_browser;
+
+static HOST_NAME: LazyLock<String> =
+    LazyLock::new(|| gethostname::gethostname().to_string_lossy().to_ascii_lowercase());
+
+/// The host names under which a server without authentication answers, besides `localhost` and IP addresses.
 #[derive(Debug, Clone, Default)]
-pub struct AllowedHosts(Option<Arc<[String]>>);
+pub enum AllowedHosts {
+    /// Browsers may use the name of this machine, and other programs any name.
+    #[default]
+    Unlisted,
+    /// These names, for all callers.
+    Listed(Arc<[String]>),
+    /// All names.
+    All,
+}
 
 /// A host name that is not allowed.
 #[derive(Debug, PartialEq, Eq)]
@@ -21,11 +34,9 @@ impl AllowedHosts {
     /// Allows these names, `localhost` and all IP addresses. The name `*` allows all names.
     pub fn only(names: &[String]) -> Self {
         if names.iter().any(|name| name == "*") {
-            return Self::default();
+            return Self::All;
         }
-        Self(Some(
-            names.iter().filter_map(|name| name_in(name.trim())).collect(),
-        ))
+        Self::Listed(names.iter().filter_map(|name| name_in(name.trim())).collect())
     }
 
     /// Checks the `Host` header of a request. Browsers always send one.
@@ -33,22 +44,35 @@ impl AllowedHosts {
     /// # Errors
     /// [`ForeignHost`].
     pub fn check(&self, headers: &HeaderMap) -> Result<(), ForeignHost> {
-        let (Some(allowed), Some(host)) = (&self.0, headers.get(header::HOST)) else {
+        let is_checked = match self {
+            Self::Unlisted => is_browser(headers),
+            Self::Listed(_) => true,
+            Self::All => false,
+        };
+        let Some(host) = headers.get(header::HOST).filter(|_| is_checked) else {
             return Ok(());
         };
         let host = String::from_utf8_lossy(host.as_bytes());
         match name_in(&host) {
             Some(name) if is_localhost(&name) || address_in(&name).is_some() => Ok(()),
-            Some(name) if allowed.contains(&name) => Ok(()),
+            Some(name) if self.has_name(&name) => Ok(()),
             Some(name) => Err(ForeignHost(name)),
             None => Err(ForeignHost(host.into_owned())),
         }
     }
 
-    /// Returns true if a web page with this origin comes from this machine or from an allowed name. Other IP addresses do not
-    /// count, because anyone can serve a page from one.
+    fn has_name(&self, name: &str) -> bool {
+        match self {
+            Self::Unlisted => is_this_machine(name),
+            Self::Listed(names) => names.iter().any(|listed| listed == name),
+            Self::All => true,
+        }
+    }
+
+    /// Returns false if there is a list, and a web page with this origin comes neither from this machine nor from a listed name.
+    /// Other IP addresses do not count, because anyone can serve a page from one.
     pub fn includes_origin(&self, origin: &str) -> bool {
-        let Some(allowed) = &self.0 else {
+        let Self::Listed(allowed) = self else {
             return true;
         };
         let name = origin.split_once("://").and_then(|(_, host)| name_in(host));
@@ -57,6 +81,11 @@ impl AllowedHosts {
             is_loopback || is_localhost(&name) || allowed.contains(&name)
         })
     }
+}
+
+/// Returns true for `localhost`, and for the host name of this machine, also with `.local`. The name must be in lower case.
+pub fn is_this_machine(name: &str) -> bool {
+    name == "localhost" || name == *HOST_NAME || name.strip_suffix(".local") == Some(HOST_NAME.as_str())
 }
 
 /// Returns the name in `NAME` or `NAME:PORT`, in lower case and without a final dot.
@@ -107,8 +136,47 @@ mod tests {
             "a b",
         ] {
             assert!(!allows(&hosts, host), "{host}");
-            assert!(allows(&AllowedHosts::default(), host), "{host}");
+            assert!(allows(&AllowedHosts::All, host), "{host}");
             assert!(allows(&AllowedHosts::only(&["*".to_owned()]), host), "{host}");
+        }
+    }
+
+    #[test]
+    fn without_a_list_only_browsers_need_a_known_name() {
+        let allows = |host: &str, others: &[(&'static str, &str)]| {
+            let mut headers = HeaderMap::from_iter([(header::HOST, host.parse().unwrap())]);
+            for (name, value) in others {
+                headers.insert(*name, value.parse().unwrap());
+            }
+            AllowedHosts::default().check(&headers).is_ok()
+        };
+        let programs: [&[_]; 4] = [
+            &[],
+            &[
+                ("user-agent", "python-requests/2"),
+                ("accept-encoding", "gzip, deflate"),
+            ],
+            &[("user-agent", "Mozilla/5.0 (Windows NT 10.0) PowerShell/7")],
+            &[("accept-language", "*"), ("sec-fetch-mode", "cors")],
+        ];
+        for program in programs {
+            assert!(allows("coordinator.zephyrfs.svc:8090", program), "{program:?}");
+        }
+        let pages: [&[_]; 5] = [
+            &[(
+                "user-agent",
+                "Mozilla/5.0 (X11) AppleWebKit/537 (KHTML, like Gecko)",
+            )],
+            &[("user-agent", "node"), ("accept-language", "*")],
+            &[("accept-language", "")],
+            &[("origin", "http://rebound.example:8090")],
+            &[("sec-fetch-site", "same-origin"), ("sec-fetch-mode", "cors")],
+        ];
+        for page in pages {
+            assert!(!allows("rebound.example:8090", page), "{page:?}");
+            for own in ["localhost:8090", "192.168.1.2", super::HOST_NAME.as_str()] {
+                assert!(allows(own, page), "{own} {page:?}");
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 //!
 //! The programs provide the routers.
 
+mod browsers;
 mod client_stream;
 mod connection;
 mod header_timer;
@@ -12,7 +13,8 @@ mod serve;
 mod slots;
 mod unread_body;
 
+pub use browsers::{is_from_other_origin, is_navigation};
 pub use connection::Direct;
-pub use hosts::{AllowedHosts, ForeignHost, name_in};
+pub use hosts::{AllowedHosts, ForeignHost, is_this_machine, name_in};
 pub use options::ServerOptions;
 pub use serve::{serve, serve_with_relays};

@@ -23,6 +23,11 @@ pub trait Caller: fmt::Debug + Send + Sync {
     fn reach(&self) -> &Reach;
     /// Returns true if missing permissions lead to denials.
     fn is_enforced(&self) -> bool;
+    /// Checks a caller that is admitted only if it turns out to be this registered node.
+    ///
+    /// # Errors
+    /// The reason for refusing it.
+    fn check_outsider(&self, node: &str) -> Result<(), String>;
     /// Records that it lacks a permission.
     fn report_refusal(&self, reason: &dyn fmt::Display);
     /// Records that it has changed a file, or may have.
@@ -99,11 +104,21 @@ impl Scope {
         self.node().map(Identity::owner)
     }
 
+    /// See [`Caller::check_outsider`].
+    pub(crate) fn check_outsider(&self, node: &str) -> Result<(), ServiceError> {
+        let checked = self
+            .0
+            .as_ref()
+            .map_or(Ok(()), |caller| caller.check_outsider(node));
+        checked.map_err(|reason| ServiceError::Forbidden { reason })
+    }
+
     /// Checks that the request may act for a node. An empty id is no node; its validation says so.
     ///
     /// # Errors
-    /// [`ServiceError::ForeignNode`].
+    /// [`ServiceError::ForeignNode`], or [`ServiceError::Forbidden`] because of the caller's address.
     pub fn check(&self, node: &str) -> Result<(), ServiceError> {
+        self.check_outsider(node)?;
         let own = match self
             .node()
             .filter(|_| !node.is_empty())

@@ -2,6 +2,7 @@
 
 mod expiry;
 mod heartbeats;
+mod hosts;
 mod network;
 mod process;
 mod registry;
@@ -20,6 +21,7 @@ use heartbeats::{PendingBeats, UrgentBeats};
 
 pub use expiry::Expiry;
 pub use heartbeats::HeartbeatOutcome;
+pub use hosts::NodeHosts;
 pub use network::{NetworkStats, NetworkStatus, NetworkSummary};
 pub use registry::{NodeDetails, RegisteredNode};
 pub use request::{ActiveNodesQuery, NodeListQuery, NodeRegistration};

@@ -108,6 +108,9 @@ impl Nodes {
             capacity,
             mut capabilities,
         } = registration;
+        context
+            .scope
+            .check_outsider(node.as_ref().map_or("", NodeId::as_str))?;
         self.access
             .impose(&addresses, &mut capabilities, &context)
             .await?;

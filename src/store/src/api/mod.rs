@@ -6,6 +6,7 @@ mod chunks;
 mod completion;
 mod error;
 mod forwarding;
+mod outsiders;
 mod shards;
 mod state;
 mod trees;
@@ -29,6 +30,7 @@ use state::ApiState;
 
 pub(crate) use access::Gate;
 pub(crate) use completion::complete_changes;
+pub(crate) use outsiders::refuse_outsiders;
 
 /// Returns all routes.
 pub(crate) fn router(node: Arc<Node>, gate: Gate, readiness: Arc<Readiness>) -> Router {

@@ -98,7 +98,7 @@ async fn run(mut args: Args) -> Result<(), StartError> {
         listening,
     };
     if access == Access::Everybody {
-        tracing::warn!(address = %listening, "Anyone who can reach this address can read and store chunks; use --cert-file, --key-file and --ca-file to change that");
+        tracing::warn!(address = %listening, "Callers at this address can read and store chunks without credentials; use --cert-file, --key-file and --ca-file to change that");
     }
 
     let files: Arc<dyn FileSystem> = Arc::new(LocalFileSystem::default());
@@ -160,7 +160,10 @@ async fn run(mut args: Args) -> Result<(), StartError> {
         tasks.spawn(reacher.run(surveying));
     }
     let options = settings::server(certificates.clone());
-    let app = api::complete_changes(parts.app, options.max_connections);
+    let mut app = api::complete_changes(parts.app, options.max_connections);
+    if access == Access::Everybody {
+        app = api::refuse_outsiders(app, Arc::clone(&parts.node), args.access.is_some());
+    }
     let serving = http::serve_with_relays(listener, relayed, app, options, tasks.stop_token());
     tracing::info!(address = %listening, "Storage node ready");
     zephyrfs_server::report_started();
@@ -207,8 +210,18 @@ async fn follow_lan(traffic: Arc<Traffic>) {
 
 /// Returns the listener and its actual address.
 fn bind(args: &Args) -> Result<(TcpListener, SocketAddr), StartError> {
-    let address = args.listen.unwrap_or(DEFAULT_ADDRESS);
-    let ip = args.listen.map(|address| address.ip());
+    let mut chosen = args.listen;
+    if chosen.is_none() && settings::is_for_this_machine(args) {
+        tracing::warn!(
+            "Only this machine can connect, because the coordinators are on loopback; to serve other machines, set --listen or --advertise"
+        );
+        chosen = Some(SocketAddr::new(
+            Ipv4Addr::LOCALHOST.into(),
+            DEFAULT_ADDRESS.port(),
+        ));
+    }
+    let address = chosen.unwrap_or(DEFAULT_ADDRESS);
+    let ip = chosen.map(|address| address.ip());
     let listener = listen(ip, address.port()).map_err(|source| StartError::Listen { address, source })?;
     let listening = listener.local_addr().unwrap_or(address);
     Ok((listener, listening))

@@ -1,8 +1,9 @@
 //! Converts the flags to the settings of the node and of its HTTP server.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
+use axum::http::Uri;
 use zephyrfs_proto::capability;
 use zephyrfs_server::http::ServerOptions;
 use zephyrfs_tls::{Acceptor, Certificates, Port};
@@ -58,6 +59,18 @@ pub(super) fn server(certificates: Option<Certificates>) -> ServerOptions {
 fn connection_limit() -> usize {
     let descriptors = zephyrfs_runtime::files::descriptor_limit();
     (descriptors.saturating_sub(RESERVED_DESCRIPTORS) / 2).clamp(MIN_CONNECTIONS, MAX_CONNECTIONS)
+}
+
+/// Returns true if the coordinators are on loopback without TLS, and no option suggests that other machines use the node.
+pub(super) fn is_for_this_machine(args: &Args) -> bool {
+    let is_plain_loopback = |coordinator: &Uri| {
+        let host = coordinator.host().unwrap_or_default();
+        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        let is_loopback = host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|ip| ip.is_loopback());
+        is_loopback && coordinator.scheme_str() == Some("http")
+    };
+    let is_meant_for_others = args.join.is_some() || args.advertise.is_some() || args.access.is_some();
+    !is_meant_for_others && args.coordinator.iter().all(is_plain_loopback)
 }
 
 /// Returns the URL at which others reach this node.

@@ -46,3 +46,26 @@ fn default_election_timeouts_are_those_that_adapt() {
         zephyrfs_raft::DEFAULT_ELECTION
     );
 }
+
+#[test]
+fn any_file_or_setting_except_for_the_log_is_a_configuration() {
+    let is_unconfigured = |setup: super::Setup| setup.load().unwrap().is_unconfigured();
+    assert!(is_unconfigured(setup()));
+    assert!(is_unconfigured(setup().env("LOG_LEVEL", "debug")));
+    assert!(!is_unconfigured(setup().yaml("")));
+    assert!(!is_unconfigured(setup().env("DATA_PATH", "/data")));
+    assert!(!is_unconfigured(setup().env("DATABASE_URL", "postgres://h/d")));
+    assert!(!is_unconfigured(setup().arg("--grpc-port=8080")));
+}
+
+#[test]
+fn all_origins_are_allowed_only_by_choice() {
+    let copied = "http:\n  # Origins of web pages that may call the REST API. \"*\" allows all, an empty list none.\n  \
+                  cors_origins: [\"*\"]\n  port: 1\n";
+    let loaded = setup().yaml(copied).load().unwrap();
+    assert!(loaded.has_sample_origins && loaded.config.http.cors_origins.is_empty());
+    assert_eq!(loaded.config.http.port, 1);
+    assert!(setup().config().http.cors_origins.is_empty());
+    let chosen = setup().yaml("http:\n  cors_origins: [\"*\"]\n").config();
+    assert_eq!(chosen.http.cors_origins, ["*"]);
+}

@@ -36,8 +36,8 @@ const WRONG: [(&str, &[&str]); 35] = [
         &["`http.cors_origins`", "`https://a.b/path`"],
     ),
     (
-        "http: {cors_origins: ''}",
-        &["`http.cors_origins`", "but is empty"],
+        "auth: {trusted_networks: [203.0.113.0/33]}",
+        &["`auth.trusted_networks`", "`203.0.113.0/33`"],
     ),
     (
         "coordinator: {heartbeat_interval: 10}",

@@ -6,7 +6,7 @@ use super::super::table::{all_settings, sections};
 use super::setup;
 
 /// Keys and defaults that existing deployments depend on.
-const RELEASED_DEFAULTS: [(&str, &str); 31] = [
+const RELEASED_DEFAULTS: [(&str, &str); 30] = [
     ("database.type", "redb"),
     ("database.path", "./coordinator.db"),
     ("database.url", ""),
@@ -37,7 +37,6 @@ const RELEASED_DEFAULTS: [(&str, &str); 31] = [
     ("coordinator.repair_delay_last", "1m"),
     ("coordinator.gc_grace", "1h"),
     ("coordinator.brake_ratio", "0.3"),
-    ("http.cors_origins", "*"),
 ];
 
 #[test]

@@ -21,8 +21,8 @@ fn header<'a>(response: &'a Response, name: &str) -> Option<&'a str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_origins_are_allowed_by_default() {
-    let replica = Replica::start().await;
+async fn star_allows_all_origins() {
+    let replica = Replica::start_with(|settings| settings.rest.cors_origins = vec!["*".to_owned()]).await;
     let response = preflight(&replica, "https://any.example").await;
     assert_eq!(response.status(), 200);
     assert_eq!(header(&response, "access-control-allow-origin"), Some("*"));
@@ -79,8 +79,8 @@ async fn only_configured_origins_are_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn empty_origin_list_allows_no_origin() {
-    let replica = Replica::start_with(|settings| settings.rest.cors_origins.clear()).await;
+async fn no_origin_is_allowed_by_default() {
+    let replica = Replica::start().await;
     let response = preflight(&replica, "https://any.example").await;
     assert_eq!(header(&response, "access-control-allow-origin"), None);
     assert_eq!(
@@ -91,7 +91,7 @@ async fn empty_origin_list_allows_no_origin() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn foreign_pages_cannot_write_once_origins_are_restricted() {
+async fn foreign_pages_can_neither_read_nor_write_unless_they_are_listed() {
     let allowed = "https://files.example";
     for (origins, refused) in [(vec!["*"], false), (vec![], true), (vec![allowed], true)] {
         let replica = Replica::start_with(|settings| {
@@ -120,6 +120,9 @@ async fn foreign_pages_cannot_write_once_origins_are_restricted() {
         let read = replica
             .request(Method::GET, "/api/v1/nodes/active")
             .header("origin", "https://evil.example");
-        assert_eq!(read.send().await.unwrap().status(), 200);
+        assert_eq!(
+            read.send().await.unwrap().status(),
+            if refused { 403 } else { 200 }
+        );
     }
 }

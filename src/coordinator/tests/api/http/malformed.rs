@@ -75,7 +75,8 @@ async fn json_is_read_as_programs_send_it() {
         let request = || replica.request(Method::POST, REGISTER).body(body.clone());
         let response = send(request()).await;
         assert_eq!(response.status, 200, "{response:?}");
-        let from_a_page = send(request().header(header::ORIGIN, "http://localhost")).await;
+        let own_origin = format!("http://{}", replica.rest_address());
+        let from_a_page = send(request().header(header::ORIGIN, own_origin)).await;
         from_a_page.assert_error(415, "the Content-Type header is missing");
     }
 }

@@ -95,7 +95,7 @@ pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Bod
     }
     policy.check(&fields, chrono::Utc::now().timestamp())?;
 
-    let files = gateway.files(credentials.token, &request)?;
+    let files = gateway.s3_files(credentials.token, &request)?;
     let location = location_of(&request, &address.key, gateway.has_tls);
     // The signature does not cover the request's own headers.
     request.headers = headers_from(&fields, gateway.encrypts())?;
