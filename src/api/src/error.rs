@@ -250,6 +250,7 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
             StatusCode::INSUFFICIENT_STORAGE,
             "quota exceeded",
         ),
+        Rejection::Protected { .. } => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "protected"),
         Rejection::LinkFull => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "link full"),
         Rejection::QuotaPending { .. } => retryable(
             Code::Unavailable,

@@ -105,6 +105,12 @@ impl Context {
         self.version >= Version::UNICODE_FORMS
     }
 
+    /// Returns true if no decision may destroy what the [gate](crate::gate) protects. Before version 17, a registration could end a
+    /// version early, and shards were deleted during a hold.
+    pub fn has_gate(&self) -> bool {
+        self.version >= Version::GATE
+    }
+
     /// Returns true if one witness makes neither a node unreachable nor a chunk unreadable.
     pub fn weighs_witnesses(&self) -> bool {
         self.version >= Version::WITNESSES

@@ -18,6 +18,7 @@ pub mod engine;
 pub mod envelope;
 pub mod event;
 pub mod evidence;
+pub mod gate;
 pub mod health;
 pub mod id;
 pub mod model;

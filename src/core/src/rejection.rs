@@ -279,6 +279,13 @@ pub enum Rejection {
     #[error("the link has no room for this file; ask its author for a new one")]
     #[serde(rename = "LinkFull@16")]
     LinkFull,
+    /// The command would have destroyed a version or a copy before its time.
+    #[error("{subject} must not be destroyed yet, so nothing was changed; please report this as a bug")]
+    #[serde(rename = "Protected@17")]
+    Protected {
+        /// The version or the chunk, in words.
+        subject: String,
+    },
 }
 
 impl Rejection {

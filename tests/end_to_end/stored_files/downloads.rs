@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _, symlink};
 use std::process::{Command, Stdio};
 
 use serde_json::json;
+use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tests::{ProcessOutput, binary, until};
 
 use super::{StorageNetwork, chunk_ids};
@@ -167,16 +168,13 @@ async fn copies_are_read_whatever_the_coordinator_says_about_their_node() {
         network.get_to("f", command[1], &[], 0).await;
         assert_eq!(network.read(command[1]), content);
     }
-    let path = format!("/api/v1/chunks/{}/locations", blake3::hash(&content));
-    let forgotten = network
-        .rest()
-        .request(
-            "PUT",
-            &path,
-            Some(&json!({"node_ids": [node], "operation": "remove"})),
-        )
-        .await;
-    assert_eq!(forgotten.status, 200);
+    let removal = wire::ReportChunksRequest {
+        node_id: node.to_owned(),
+        removed: vec![blake3::hash(&content).to_string()],
+        ..wire::ReportChunksRequest::default()
+    };
+    let forgotten = network.coordinator.grpc().await.report_chunks(removal).await;
+    assert!(forgotten.unwrap().into_inner().success);
     assert_eq!(network.get("f").await, content);
     network.end().await;
 }

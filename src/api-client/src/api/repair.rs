@@ -78,11 +78,13 @@ impl Api {
         self.get(&["deletions"])
     }
 
-    /// Approves the deletions that wait: all of them, or those of the status that had this `as_of`.
-    pub fn approve_deletions(&self, as_of: Option<u64>) -> ApiCall<'static, Success> {
+    /// Approves the deletions that wait: all of them, or those of the status that had this `as_of`. Kept chunks stay unless they are
+    /// included.
+    pub fn approve_deletions(&self, as_of: Option<u64>, includes_kept: bool) -> ApiCall<'static, Success> {
         let as_of = as_of.map(|as_of| as_of.to_string());
         self.post(&["deletions", "approve"], &json!({}), RetrySafety::Idempotent)
             .map_request(|request| request.optional_query("as_of", as_of))
+            .map_request(|request| request.optional_query("include_kept", includes_kept.then_some("true")))
     }
 
     /// Keeps the unknown chunks whose deletion waits.

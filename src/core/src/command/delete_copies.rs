@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::copies::{NewTask, delete_copies, has_counterpart, is_readable, is_unregistered, put_or_delete};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
+use crate::gate::copies::protection;
 use crate::id::{ChunkId, NodeId, RequestId};
 use crate::response::Response;
 use crate::row::{ChunkRow, CopyState, TaskReason};
@@ -60,12 +61,9 @@ impl DeleteCopies {
         }
     }
 
-    /// Returns true if the grace period was not interrupted, and unknown chunks may be deleted.
-    fn is_allowed(&self, row: &ChunkRow, view: &View, context: &Context) -> bool {
-        let Some(cluster) = view.cluster.as_ref().filter(|_| context.requires_proof()) else {
-            return !row.is_unknown();
-        };
-        cluster.may_delete(row) && cluster.is_supervised_since_before(self.unreferenced_since, context.now)
+    fn is_due(&self, row: &ChunkRow, view: &View, context: &Context) -> bool {
+        let cluster = view.cluster.as_ref().filter(|_| context.requires_proof());
+        !row.is_referenced() && protection(row, cluster, self.unreferenced_since, context.now).is_none()
     }
 
     pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Effects {
@@ -81,11 +79,7 @@ impl DeleteCopies {
         }
         let mut mutations = Vec::new();
         for (id, nodes) in named {
-            let is_due = |row: &&ChunkRow| {
-                row.is_unreferenced_since_before(self.unreferenced_since)
-                    && self.is_allowed(row, view, context)
-            };
-            let Some(known) = view.chunks.get(id).filter(is_due) else {
+            let Some(known) = view.chunks.get(id).filter(|row| self.is_due(row, view, context)) else {
                 continue;
             };
             let mut row = known.clone();

@@ -73,8 +73,9 @@ impl<'v> Draft<'v> {
     /// file references counts from `since`.
     pub(super) fn release(&mut self, file: &FileId, earlier: &FileRow, since: Timestamp) {
         let still_held = self.view.files.get(file).map_or(&[][..], |row| &row.chunks);
+        let cluster = self.view.cluster.as_ref();
         let context = Context {
-            now: since,
+            now: cluster.map_or(since, |cluster| cluster.grace_start(since, self.context.now)),
             ..*self.context
         };
         let mut mutations = Vec::new();
@@ -228,7 +229,7 @@ impl<'v> Draft<'v> {
 }
 
 /// Returns true if a file that is deleted or replaced is kept: the policy says so, and it may once have had all its content.
-pub(super) fn is_kept(
+pub(crate) fn is_kept(
     file: &FileId,
     row: &FileRow,
     default: Millis,

@@ -53,6 +53,7 @@ pub use compose_file::{ComposeFile, Source, VouchedCopy, confirmed_copies};
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf, DeleteWithFolder};
 pub use discard_files::DiscardFiles;
+pub(crate) use draft::is_kept;
 pub use expire_nodes::ExpireNodes;
 pub use finish_drains::FinishDrains;
 pub use forget_expired::ForgetExpired;
@@ -80,6 +81,7 @@ pub use write_off_nodes::WriteOffNodes;
 
 use crate::context::Context;
 use crate::effects::Effects;
+use crate::gate;
 use crate::id::RequestId;
 #[cfg(test)]
 use crate::next_version::ForgetRequest;
@@ -290,6 +292,9 @@ impl Command {
         if context.tracks_copies() {
             copies::remember_losses(&mut effects.mutations, view);
             copies::end_changes_of_form(&mut effects.mutations, view);
+        }
+        if context.has_gate() {
+            gate::check(self, &effects.mutations, view, context)?;
         }
         Ok(effects)
     }

@@ -9,6 +9,7 @@ use super::copies::{NewTask, has_counterpart};
 use crate::context::Context;
 use crate::copies::addresses_to_test;
 use crate::effects::{Effects, Mutation};
+use crate::gate::copies::may_trim;
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
 use crate::response::Response;
 use crate::row::{
@@ -178,6 +179,7 @@ impl RecordVerifications {
             tasks: ids().map(|id| (self.node.clone(), id)).collect(),
             nodes: vec![self.node.clone()],
             copy_nodes: true,
+            cluster: true,
             ..ReadSet::default()
         }
     }
@@ -212,6 +214,7 @@ impl RecordVerifications {
                     .as_ref()
                     .and_then(|leaving| view.nodes.get_key_value(leaving))
                 {
+                    Some(_) if !may_trim(known, view, context) => cancelled += 1,
                     Some(_) if task.reason == TaskReason::Coding => {
                         let deletions = self.finish_conversion((id, &mut row), result, view, context);
                         started += deletions.len() as u64;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::copies::{NewTask, can_be_verified, delete_copies, has_counterpart, is_readable, proven_strength};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
+use crate::gate::copies::may_trim;
 use crate::id::{ChunkId, NodeId, RequestId};
 use crate::response::Response;
 use crate::row::{ChunkRow, CopyState, TaskReason};
@@ -53,6 +54,7 @@ impl TrimCopies {
                 .flat_map(|copy| [copy.chunk.clone(), copy.chunk.counterpart()])
                 .collect(),
             copy_nodes: true,
+            cluster: true,
             ..ReadSet::default()
         }
     }
@@ -117,6 +119,7 @@ impl TrimCopies {
             .is_some_and(|state| state != CopyState::Deleting)
             && !can_be_verified(row, view, context)
             && is_readable(node, view)
+            && may_trim(row, view, context)
             && others >= row.wanted(self.wanted as usize).max(1)
     }
 }

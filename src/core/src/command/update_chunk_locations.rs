@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::copies::{make_room, put_or_delete};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
-use crate::id::{ChunkId, ContentHash, NodeId};
+use crate::id::{ChunkId, ContentHash, NodeId, is_hash};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{ChunkCopy, ChunkRow, CopyState, Form};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeRow};
 use crate::view::{ReadSet, View};
 
 /// Records a report of nodes that they store a chunk now, or no longer.
@@ -74,7 +74,13 @@ impl UpdateChunkLocations {
         self.check_nodes(known, view)?;
         self.check_hash(current, previous, context)?;
         let nodes: BTreeSet<&NodeId> = self.nodes.iter().collect();
+        let doubted = self.doubted_nodes(known, view, context);
         let mut mutations = Vec::new();
+        for (id, node) in view.nodes.iter().filter(|(id, _)| doubted.contains(id)) {
+            let mut node = NodeRow::clone(node);
+            node.disk.needs_inventory = true;
+            mutations.push(Mutation::PutNode(id.clone(), Box::new(node)));
+        }
         let mut put = |id: &ChunkId, old: &ChunkRow, new: ChunkRow| {
             let ended = old
                 .replicas
@@ -87,11 +93,12 @@ impl UpdateChunkLocations {
         };
         match self.change {
             LocationChange::Remove => {
+                let believed = &nodes - &doubted;
                 if let Some(current) = current {
-                    put(&self.chunk, current, without_copies_on(current, &nodes));
+                    put(&self.chunk, current, without_copies_on(current, &believed));
                 }
                 if let Some(previous) = previous {
-                    put(&previous_id, previous, without_copies_on(previous, &nodes));
+                    put(&previous_id, previous, without_copies_on(previous, &believed));
                 }
             }
             LocationChange::Add => {
@@ -122,6 +129,23 @@ impl UpdateChunkLocations {
             mutations,
             response: Response::ChunkLocationsUpdated,
         })
+    }
+
+    /// Returns the nodes whose loss of an uploaded chunk only an inventory can confirm. A `store` numbers its reports, so this one
+    /// is not its own.
+    fn doubted_nodes(&self, chunk: &ChunkRow, view: &View, context: &Context) -> BTreeSet<&NodeId> {
+        if self.change != LocationChange::Remove || !is_hash(self.chunk.as_str()) || !context.has_gate() {
+            return BTreeSet::new();
+        }
+        let numbers_reports =
+            |node: &NodeRow| node.kind().verifies() && !node.incarnation().is_empty() && !node.is_removed();
+        let is_doubted = |id: &&NodeId| {
+            chunk
+                .state_on(id)
+                .is_some_and(|state| state != CopyState::Deleting)
+                && view.nodes.get(*id).is_some_and(|node| numbers_reports(node))
+        };
+        self.nodes.iter().filter(is_doubted).collect()
     }
 
     fn check_nodes(&self, chunk: &ChunkRow, view: &View) -> Result<(), Rejection> {

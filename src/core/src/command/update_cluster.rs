@@ -59,6 +59,15 @@ pub enum UpdateCluster {
     /// Sets [`ClusterRow::backup_wanted_at`].
     #[serde(rename = "WantBackup@16")]
     WantBackup,
+    /// Raises or clears [`ClusterRow::backed_up_at`].
+    #[serde(rename = "BackedUp@17")]
+    BackedUp(Option<Timestamp>),
+    /// Like [`Self::DeleteUnknown`] by an operator, but chunks that were to be kept stay.
+    #[serde(rename = "DeleteWaiting@17")]
+    DeleteWaiting {
+        /// Time of the last report.
+        until: Timestamp,
+    },
 }
 
 impl UpdateCluster {
@@ -111,7 +120,12 @@ impl UpdateCluster {
             Self::OutageEnded => row.outage_ended_at = context.now,
             Self::Hold => row.is_on_hold = true,
             // Without a cluster id, a new row would look like a restored one.
-            Self::WantBackup if known.is_none() => return Effects::answer(Response::ClusterUpdated),
+            Self::WantBackup | Self::BackedUp(_) if known.is_none() => {
+                return Effects::answer(Response::ClusterUpdated);
+            }
+            Self::BackedUp(at) => {
+                row.backed_up_at = at.and_then(|at| row.backed_up_at.max(Some(at.min(context.now))));
+            }
             Self::WantBackup => row.backup_wanted_at = context.now,
             Self::PauseRepair(is_paused) => row.repair.is_paused = *is_paused,
             Self::ThrottleRepair(rate) => row.repair.rate = *rate,
@@ -136,6 +150,10 @@ impl UpdateCluster {
                 if !row.needs_operator() && (*by_operator || !context.tracks_copies()) {
                     row.unknown_deletable_until = row.unknown_deletable_until.max(*until);
                 }
+            }
+            Self::DeleteWaiting { until } => {
+                row.record_decision(context.now);
+                row.unknown_deletable_until = row.unknown_deletable_until.max(*until);
             }
             Self::KeepUnknown { until } => {
                 row.unknown_kept_until = row.unknown_kept_until.max(*until);
@@ -201,6 +219,12 @@ mod tests {
         assert_eq!(update(&mut world, delete(true)).unknown_deletable_until, until);
         assert_eq!(update(&mut world, keep).unknown_kept_until, until);
         assert_eq!(update(&mut world, delete(false)).unknown_kept_until, until);
+        let later = Timestamp::from_millis(20);
+        let approved = update(&mut world, UpdateCluster::DeleteWaiting { until: later });
+        assert_eq!(
+            (approved.unknown_kept_until, approved.unknown_deletable_until),
+            (until, later)
+        );
         assert_eq!(
             update(&mut world, delete(true)).unknown_kept_until,
             Timestamp::EPOCH
@@ -212,6 +236,7 @@ mod tests {
         let until = Timestamp::EPOCH;
         for decision in [
             UpdateCluster::KeepUnknown { until },
+            UpdateCluster::DeleteWaiting { until },
             UpdateCluster::DeleteUnknown {
                 until,
                 by_operator: true,

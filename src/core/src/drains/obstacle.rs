@@ -33,6 +33,8 @@ pub enum Obstacle {
     EarlierId(NodeId),
     /// Repair is paused, or stopped by the brake.
     Stopped,
+    /// The cluster was recovered, and no copy is deleted until an operator ends the hold.
+    OnHold,
     /// All nodes that can verify copies are down.
     NoVerifier,
 }
@@ -41,6 +43,9 @@ pub enum Obstacle {
 pub fn repair_obstacle(nodes: &NodeMap, cluster: Option<&ClusterRow>) -> Option<Obstacle> {
     if nodes.is_repair_stopped(cluster) {
         return Some(Obstacle::Stopped);
+    }
+    if cluster.is_some_and(|cluster| cluster.is_on_hold) {
+        return Some(Obstacle::OnHold);
     }
     let verifiers = nodes.verifiers();
     let is_running = |id| nodes.node(id).is_some_and(|node| node.serves_reads());

@@ -50,6 +50,8 @@ impl<'a, N: NodeLookup> Outage<'a, N> {
             Hold::Unconfirmed => "chunks that were never confirmed here",
             Hold::Missing => "chunks that are missing here or on a read-only disk",
             Hold::Unknown => "unknown chunks",
+            // No reader misses the chunk, and the node returns.
+            Hold::Backup => return None,
         };
         let mut doubt = None;
         let undoubted = chunk.strength(|other| {

@@ -4,7 +4,9 @@ use crate::command::RecordInventory;
 use crate::copies::{NodeLiveness, NodeLookup, strength_by};
 use crate::id::NodeId;
 use crate::placement::{Candidate, Purpose};
-use crate::row::{ChunkRow, ClusterRow, CopyState, DesiredState, DiskEvidence, Drain, NodeRow, Usage};
+use crate::row::{
+    ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState, DiskEvidence, Drain, NodeRow, Usage,
+};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// Progress of a drain.
@@ -125,6 +127,8 @@ pub enum Hold {
     Deleting,
     /// The state does not say who needs the chunk.
     Unknown,
+    /// Only the newest surviving backup needs the chunk, and no other node would be left to provide it.
+    Backup,
 }
 
 /// Returns the reason why a chunk keeps a draining node from being switched off for good; `None` if it does not.
@@ -139,7 +143,18 @@ pub fn hold(
     if !chunk.is_referenced() {
         let is_garbage = cluster.map_or(!chunk.is_unknown(), |cluster| cluster.may_delete(chunk))
             && !node.disk.may_be_foreign(chunk.created_at);
-        return (!is_garbage).then_some(Hold::Unknown);
+        if !is_garbage {
+            return Some(Hold::Unknown);
+        }
+        let stays = |copy: &ChunkCopy| {
+            let holder = nodes.node(&copy.node).filter(|_| copy.state == CopyState::Stored);
+            holder.is_some_and(|holder| holder.serves_reads() && holder.drain().is_none())
+        };
+        // An operator has approved the deletion of an unknown chunk, so the drain need not wait for its quarantine.
+        let is_needed = state == CopyState::Stored
+            && !chunk.is_unknown()
+            && cluster.is_some_and(|cluster| cluster.backup_may_need(chunk));
+        return (is_needed && chunk.strength(stays) == 0).then_some(Hold::Backup);
     }
     let proven = || strength_by(chunk, nodes, |_, other| other.is_proven);
     match state {

@@ -17,6 +17,8 @@ pub struct BackupFacts {
     pub on_nodes: Option<Schedule>,
     /// The state is in PostgreSQL, which outlasts the replicas.
     pub has_external_database: bool,
+    /// Number of unreferenced chunks that wait for a newer backup.
+    pub held_chunks: u64,
 }
 
 /// The newest backup that would survive the loss of all replicas.
@@ -106,7 +108,16 @@ pub(super) fn surviving(facts: &Facts<'_>) -> SurvivingBackup {
 pub(super) fn problems(facts: &Facts<'_>, surviving: &SurvivingBackup) -> Vec<Problem> {
     let mut problems = Vec::new();
     let overdue = overdue_holders(facts);
-    if facts.backups.are_failing || !overdue.is_empty() {
+    let are_failing = facts.backups.are_failing || !overdue.is_empty();
+    // While backups work, each one frees what has waited for it.
+    if facts.backups.held_chunks > 0 && (are_failing || surviving.grade() == Grade::Bad) {
+        problems.push(Problem::of_chunks(
+            ProblemKind::SpaceHeldForBackup,
+            facts.backups.held_chunks,
+            0,
+        ));
+    }
+    if are_failing {
         problems.push(Problem::single(
             ProblemKind::BackupsFailing,
             Details::Nodes(overdue),

@@ -87,6 +87,7 @@ problem_kinds! {
     NodesBehind, "nodes_behind", Warning;
     RecoveryKeysDiffer, "recovery_keys_differ", Warning;
     BackupsFailing, "backups_failing", Warning;
+    SpaceHeldForBackup, "space_held_for_backup", Warning;
     NoSurvivingBackup, "no_surviving_backup", Notice;
     NoUpgradeBackup, "no_upgrade_backup", Notice;
     TooFewNodes, "too_few_nodes", Notice;

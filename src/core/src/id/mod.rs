@@ -210,6 +210,14 @@ pub fn digest(chunk: &ChunkId) -> u64 {
     u64::from_le_bytes(bytes)
 }
 
+/// Returns true if a text has the form of the chunk ids that uploads derive from their content: 64 lowercase hex digits.
+pub fn is_hash(text: &str) -> bool {
+    text.len() == 64
+        && text
+            .bytes()
+            .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::{ChunkId, TaskId};

@@ -3,6 +3,7 @@
 use super::OpenTasks;
 use crate::command::DeleteCopies;
 use crate::copies::NodeLookup;
+use crate::gate::copies::{Protection, protection};
 use crate::id::{ChunkId, NodeId};
 use crate::row::{ChunkRow, ClusterRow, CopyState, DesiredState, NodeRow};
 use crate::units::{Millis, Timestamp};
@@ -57,16 +58,18 @@ impl GarbageCheck<'_> {
         due
     }
 
-    /// Returns true if the grace period of a chunk is over, a leader has watched all of it, and no operator must decide.
+    /// Returns the number of chunks that only a newer backup keeps from being deleted.
+    pub fn awaiting_backup(&self, chunks: &[(ChunkId, ChunkRow)]) -> u64 {
+        let is_held = |(_, chunk): &&(ChunkId, ChunkRow)| self.protection(chunk) == Some(Protection::Backup);
+        chunks.iter().filter(is_held).count() as u64
+    }
+
     fn is_due(&self, chunk: &ChunkRow) -> bool {
-        let grace_began = self.now.minus(self.grace);
-        let is_permitted = match self.cluster {
-            Some(cluster) => {
-                cluster.is_supervised_since_before(grace_began, self.now) && cluster.may_delete(chunk)
-            }
-            None => !chunk.is_unknown(),
-        };
-        is_permitted && chunk.is_unreferenced_since_before(grace_began)
+        !chunk.is_referenced() && self.protection(chunk).is_none()
+    }
+
+    fn protection(&self, chunk: &ChunkRow) -> Option<Protection> {
+        protection(chunk, self.cluster, self.now.minus(self.grace), self.now)
     }
 
     /// Returns the nodes whose copies of a chunk can go. Silent nodes are skipped until they return.
@@ -168,6 +171,19 @@ mod tests {
                 1,
             ),
             ("restored", old(), changed(|row| row.was_restored = true), 0),
+            ("on hold", old(), changed(|row| row.is_on_hold = true), 0),
+            (
+                "in the last backup",
+                old(),
+                changed(|row| row.backed_up_at = Some(seconds_ago(602))),
+                0,
+            ),
+            (
+                "backed up since",
+                old(),
+                changed(|row| row.backed_up_at = Some(NOW)),
+                1,
+            ),
             (
                 "new leader",
                 old(),

@@ -16,6 +16,7 @@
 
 mod assess;
 mod backlog;
+mod backup_mark;
 mod brake;
 mod budget;
 mod chunk_counts;
@@ -38,6 +39,7 @@ pub use backlog::{
     Backlog, BacklogSettings, NodeScan, Pass, PassReason, Queue, ROUND_TIME, RoundStart, ScanReason,
     WorkSource,
 };
+pub use backup_mark::{BackupPlaces, ScheduledPlace};
 pub use brake::{Brake, BrakePolicy, brake};
 pub use budget::{BandwidthBudget, CopyRates};
 pub use chunk_counts::{ChunkCounts, ChunkSummary, PendingWork};

@@ -35,6 +35,8 @@ pub struct RepairRound<'a, N> {
     pub placement: placement::PlacementPolicy,
     /// Time for which surplus copies are kept.
     pub trim_after: Millis,
+    /// Deletions are [on hold](crate::row::ClusterRow::is_on_hold), so no chunk is trimmed or converted.
+    pub is_on_hold: bool,
     /// Settings that decide which chunks are coded.
     pub coding: CodingRules,
     /// Current time.

@@ -52,13 +52,17 @@ pub struct ClusterRow {
     /// `None` until the first supervision in data version 15.
     #[serde(default, rename = "history@15")]
     pub history: Option<History>,
-    /// The state was recovered from a node, so its policies and settings may be outdated. Trimming, expiry and garbage collection
-    /// wait until an operator decides.
+    /// The state was recovered from a node, so its policies and settings may be outdated. No copy or shard is deleted, and nothing
+    /// expires, until an operator decides.
     #[serde(default, rename = "is_on_hold@16")]
     pub is_on_hold: bool,
     /// Backups on nodes from before this time are replaced soon, because they lack a revocation or an operator has asked for it.
     #[serde(default, rename = "backup_wanted_at@16")]
     pub backup_wanted_at: Timestamp,
+    /// Time of the newest backup that would survive the loss of all replicas; the epoch before the first one. `None` if the cluster
+    /// has no place for such a backup.
+    #[serde(default, rename = "backed_up_at@17")]
+    pub backed_up_at: Option<Timestamp>,
 }
 
 /// Limits of an operator on repair.
@@ -170,6 +174,29 @@ impl ClusterRow {
     pub fn may_delete(&self, chunk: &ChunkRow) -> bool {
         self.unknown_since(chunk)
             .is_none_or(|since| since > self.unknown_kept_until && since <= self.unknown_deletable_until)
+    }
+
+    /// Returns true if a file in the newest surviving backup may have this unreferenced chunk.
+    ///
+    /// The row does not say when its last file released it. But that was [no later](Self::grace_start) than the end of its grace period.
+    pub fn backup_may_need(&self, chunk: &ChunkRow) -> bool {
+        self.backed_up_at
+            .is_some_and(|at| !chunk.is_unreferenced_since_before(at.minus(self.settings.gc_grace)))
+    }
+
+    /// Returns the start of the grace period of a chunk that is released `now` by a version or an upload that has been idle `since` then.
+    ///
+    /// Other files may have had the chunk until a moment ago. So where backups count, its grace period does not end in the past.
+    pub(crate) fn grace_start(&self, since: Timestamp, now: Timestamp) -> Timestamp {
+        let is_approved =
+            self.unknown_kept_until < self.restored_at && self.restored_at <= self.unknown_deletable_until;
+        // Such a chunk must still count as unknown.
+        let awaits_operator = since <= self.restored_at && !is_approved;
+        if self.backed_up_at.is_none() || awaits_operator {
+            since
+        } else {
+            since.max(now.minus(self.settings.gc_grace))
+        }
     }
 
     /// Returns true if an operator decided to keep a chunk.

@@ -450,6 +450,7 @@ golden!(rejections, "rejection", Rejection {
     Rejection::CannotJoin { .. } => Rejection::CannotJoin { node: node("n"), reason: "r".into() },
     Rejection::NeedsOperator { .. } => Rejection::NeedsOperator { node: node("n"), reason: "r".into() },
     Rejection::LinkFull => Rejection::LinkFull,
+    Rejection::Protected { .. } => Rejection::Protected { subject: "file f".to_owned() },
 });
 
 #[test]

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use zephyrfs_core::units::Timestamp;
 
 use super::Backups;
+use super::location::Location;
 use super::metrics::BackupMetrics;
 use super::retention::is_due;
 use super::writing::in_thread;
@@ -33,7 +34,8 @@ impl ScheduledBackups {
         metrics.interval(interval);
         backups.repair.report_backups(BackupSchedule {
             interval,
-            ..BackupSchedule::default()
+            last: None,
+            is_external: matches!(backups.settings.location, Location::Bucket { .. }),
         });
         Self {
             backups,

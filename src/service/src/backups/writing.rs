@@ -8,6 +8,7 @@ use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
+use zephyrfs_core::command::UpdateCluster;
 use zephyrfs_core::engine::{At, EngineError, Freshness};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{EncodedRows, Engine, ReadSet};
@@ -20,7 +21,7 @@ use super::error::BackupError;
 use super::location::Location;
 use super::retention::surplus;
 use super::store::{BackupStore, WrittenBackup};
-use crate::base::{RequestContext, ServiceError, translate, wait_until};
+use crate::base::{RequestContext, ServiceError, local, translate, wait_until};
 
 /// Time for a replica to apply all acknowledged writes before its backup counts as stale.
 const CATCH_UP_TIME: Duration = Duration::from_secs(10);
@@ -58,9 +59,13 @@ impl Backups {
     /// # Errors
     /// [`ServiceError`]; `Overloaded` while another backup is being written.
     pub async fn backup(&self, context: RequestContext) -> Result<At<WrittenBackup>, ServiceError> {
+        let began = self.base.now();
         let written = wait_until(context.deadline, self.write_backup(false)).await;
         if matches!(&written, Some(Ok(backup)) if !backup.value.is_stale) {
             self.base.want_node_backups(context.deadline).await;
+            if let Err(error) = self.release_garbage(began).await {
+                warn!(%error, "Cannot record the backup; garbage waits for the next one");
+            }
         }
         written.unwrap_or_else(|| {
             Err(ServiceError::DeadlineExceeded {
@@ -68,6 +73,20 @@ impl Backups {
                     .to_owned(),
             })
         })
+    }
+
+    /// Lets garbage stop waiting for a backup by hand, if that survives this machine.
+    async fn release_garbage(&self, backed_up_at: Timestamp) -> Result<(), ServiceError> {
+        let cluster = self.base.read_cluster_state(local()).await?;
+        if cluster.is_none_or(|row| row.backed_up_at.is_none()) {
+            return Ok(());
+        }
+        let location = self.settings.location.clone();
+        if in_thread(async move || Ok(location.is_external()?)).await? {
+            let update = UpdateCluster::BackedUp(Some(backed_up_at));
+            self.base.update_cluster_state(update).await?;
+        }
+        Ok(())
     }
 
     /// Writes a scheduled backup, then deletes the oldest scheduled ones of this cluster, except for `keep`. Returns the time

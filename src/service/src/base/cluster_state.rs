@@ -70,7 +70,7 @@ impl ClusterState {
             configured.with(&settings)
         };
         if row.as_ref().is_some_and(|row| row.is_on_hold) {
-            in_effect = in_effect.without_trimming();
+            in_effect = in_effect.on_hold();
         }
         known.policy = Some(Arc::new(in_effect));
         known.row = row;

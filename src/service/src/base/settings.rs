@@ -57,6 +57,8 @@ section! {
     } derived {
         /// The cluster uses TLS or credentials.
         is_secure: bool = false,
+        /// The cluster was recovered, and no operator has ended the hold on deletions.
+        is_on_hold: bool = false,
         /// Interval of backups on storage nodes; `None` if they are off.
         node_backup_interval: Option<Duration> = None,
     }
@@ -94,8 +96,8 @@ impl Settings {
     }
 
     /// Returns these settings for a cluster whose deletions are on hold. Rebalancing waits too, because its moves end with a trim.
-    pub(crate) const fn without_trimming(mut self) -> Self {
-        self.trim_after = Duration::from_secs(u32::MAX as u64);
+    pub(crate) const fn on_hold(mut self) -> Self {
+        self.is_on_hold = true;
         self.rebalance = false;
         self
     }

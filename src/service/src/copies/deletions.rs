@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use zephyrfs_core::command::{PAGE, ReviewDisks, UpdateCluster};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence, RecoveryRow};
@@ -38,10 +39,13 @@ pub struct DeletionStatus {
 /// Decision of an operator about deletions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DeletionDecision {
-    /// Delete the unknown chunks, and trust the restored state.
-    Approve,
-    /// The same for what a status with this `as_of` showed.
-    ApproveAsOf(Timestamp),
+    /// Delete the unknown chunks that wait, and trust the restored state.
+    Approve {
+        /// Only what a status with this `as_of` showed.
+        as_of: Option<Timestamp>,
+        /// Also delete the chunks that an operator has kept.
+        includes_kept: bool,
+    },
     /// Keep the unknown chunks.
     Keep,
 }
@@ -155,12 +159,13 @@ impl Copies {
         decision: DeletionDecision,
         context: RequestContext,
     ) -> Result<At<String>, ServiceError> {
-        let as_of = match decision {
-            DeletionDecision::ApproveAsOf(as_of) => Some(as_of),
-            DeletionDecision::Approve | DeletionDecision::Keep => None,
+        let (as_of, includes_kept) = match decision {
+            DeletionDecision::Approve { as_of, includes_kept } => (as_of, includes_kept),
+            DeletionDecision::Keep => (None, true),
         };
         let status = self.deletions_until(as_of, &context).await?.value;
-        let chunks = status.waiting.copies + status.kept.copies;
+        let spared = if includes_kept { 0 } else { status.kept.copies };
+        let chunks = status.waiting.copies + status.kept.copies - spared;
         let (update, mut message) = if decision == DeletionDecision::Keep {
             let bound = if status.is_complete { "" } else { "At least " };
             (
@@ -181,13 +186,20 @@ impl Copies {
                     status.foreign.len()
                 );
             }
-            (
+            if spared > 0 {
+                message += &format!("; {spared} kept chunks stay");
+            }
+            let until = status.as_of;
+            // Until its upgrade is complete, a cluster rejects an approval that has to spare any chunks.
+            let update = if includes_kept || spared == 0 && !self.base.has_version(Version::GATE) {
                 UpdateCluster::DeleteUnknown {
-                    until: status.as_of,
+                    until,
                     by_operator: true,
-                },
-                message,
-            )
+                }
+            } else {
+                UpdateCluster::DeleteWaiting { until }
+            };
+            (update, message)
         } else {
             let reason =
                 "cannot count the unknown chunks in time; nothing was approved, use a longer timeout";

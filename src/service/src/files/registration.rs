@@ -10,7 +10,7 @@ use std::time::Instant;
 use tracing::debug;
 use zephyrfs_core::command::{Author, ChunkPlan, PromoteFile, RegisterFile};
 use zephyrfs_core::engine::{At, Freshness};
-use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::id::{ChunkId, NodeId, is_hash};
 use zephyrfs_core::placement::PlanNodes;
 use zephyrfs_core::row::{FileRow, Fingerprint};
 use zephyrfs_core::units::ByteSize;
@@ -436,7 +436,7 @@ fn check_hashes(file: &ValidFile, scope: &Scope) -> Result<(), ServiceError> {
         return Ok(());
     }
     let wrong = file.chunks.iter().find(|chunk| {
-        validate::is_hash(chunk.id.as_str()) && !chunk.id.as_str().eq_ignore_ascii_case(chunk.hash.as_str())
+        is_hash(chunk.id.as_str()) && !chunk.id.as_str().eq_ignore_ascii_case(chunk.hash.as_str())
     });
     wrong.map_or(Ok(()), |chunk| {
         scope.forbid(format!("chunks[{}].hash: must equal the chunk id, because an id of 64 hex digits is reserved for the content with that hash", chunk.position))

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use zephyrfs_core::command::{Author, DiscardFiles, Lifetimes, PAGE, PromoteFile};
 use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::gate::versions::gives_way;
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Fate, FileKind, FileRow};
@@ -228,7 +229,7 @@ impl Files {
     }
 
     /// Discards a deleted version that keeps a file from giving a chunk id other content, as it could before deleted files were
-    /// kept. Returns false if there is none. An id that is the hash of its chunk never gets other content.
+    /// kept. Returns false if there is none that [gives way](gives_way).
     pub(super) async fn free_chunk_id(
         &self,
         (file, scope): (&FileId, &Scope),
@@ -245,29 +246,33 @@ impl Files {
             .view("the conflicting chunk", reads, Freshness::default(), deadline)
             .await?
             .value;
-        let row = view
-            .chunks
-            .get(chunk)
-            .filter(|row| row.hash.as_str() != chunk.as_str());
-        let holder = match row.and_then(|row| row.home.as_ref()) {
-            Some(home) if home == file => view.first_sharer(chunk).map(|(sharer, _)| sharer),
-            home => home,
-        };
-        let Some(version) = holder.filter(|holder| holder.stage() == Stage::Deleted) else {
+        let Some(row) = view.chunks.get(chunk) else {
             return Ok(false);
         };
+        let holder = match &row.home {
+            Some(home) if home == file => view.first_sharer(chunk).map(|(sharer, _)| sharer),
+            home => home.as_ref(),
+        };
+        let Some(version) = holder else {
+            return Ok(false);
+        };
+        let reads = ReadSet {
+            files: vec![version.clone()],
+            file_policies: vec![version.clone()],
+            ..ReadSet::default()
+        };
+        let rules = self
+            .base
+            .view("the conflicting version", reads, Freshness::default(), deadline)
+            .await?
+            .value;
         // Only who could have replaced the file may end its version.
-        if scope.author() != Author::Trusted && scope.is_enforced() {
-            let context = RequestContext {
-                deadline,
-                ..RequestContext::default()
-            };
-            let view = self.base.view_of_files(&[version], &context).await?.value;
-            if !scope.shows(version.parts().0)
-                || scope.author().check(version, view.files.get(version)).is_err()
-            {
-                return Ok(false);
-            }
+        let is_limited = scope.author() != Author::Trusted && scope.is_enforced();
+        let may_replace = || {
+            scope.shows(version.parts().0) && scope.author().check(version, rules.files.get(version)).is_ok()
+        };
+        if !gives_way(version, file, (chunk, row), &rules) || is_limited && !may_replace() {
+            return Ok(false);
         }
         let command = Command::DiscardFiles(DiscardFiles {
             files: vec![version.clone()],

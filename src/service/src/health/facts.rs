@@ -49,6 +49,7 @@ impl Health {
                 last_external: scheduled.last.filter(|_| scheduled.is_external),
                 on_nodes: self.directory.backups.schedule(),
                 has_external_database: status.engine == "postgres",
+                held_chunks: statistics.map_or(0, |statistics| statistics.chunks_awaiting_backup),
             },
             directory: &known.directory.with_members(&status.members),
             later_nodes: &known.later_nodes,

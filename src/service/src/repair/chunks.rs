@@ -326,6 +326,7 @@ impl Repairer {
             policy: &self.base.repair_policy(),
             placement: settings.placement(),
             trim_after: settings.trim_after.into(),
+            is_on_hold: settings.is_on_hold,
             coding: self.base.coding_rules(),
             now: round.now,
             seed: self.base.ids.seed(),

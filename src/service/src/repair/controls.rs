@@ -78,11 +78,12 @@ impl Repairer {
     }
 
     /// Adds the scheduled backups to the leader's report.
-    pub(crate) fn report_backups(&self, backups: BackupSchedule) {
+    pub fn report_backups(&self, backups: BackupSchedule) {
         self.findings.set_backups(backups);
     }
 
-    pub(crate) fn report_backups_failing(&self, are_failing: bool) {
+    /// Adds the result of the last attempt.
+    pub fn report_backups_failing(&self, are_failing: bool) {
         self.findings.set_backups_failing(are_failing);
     }
 

@@ -19,14 +19,17 @@ use crate::copies::is_waiting;
 /// Pages of unreferenced chunks processed per round.
 const PAGES_PER_ROUND: usize = 10;
 
-/// Unknown chunks that were found in the current pass, and whose deletion is not allowed yet.
+/// Chunks that were found in the current pass, and whose deletion is not allowed yet.
 #[derive(Debug, Default)]
 pub(super) struct UnknownChunks {
     /// Start of the pass.
     since: Timestamp,
     /// Last decision of an operator before the pass.
     decided_at: Option<Timestamp>,
+    /// Unknown chunks that wait for an operator.
     found: Usage,
+    /// Chunks that wait for a newer backup.
+    awaiting_backup: u64,
 }
 
 impl UnknownChunks {
@@ -75,12 +78,20 @@ impl Repairer {
         }
         for _ in 0..PAGES_PER_ROUND {
             let Page { items, next } = self.unreferenced_after(schedule.cursor()).await?;
-            unknown.count(&items, self.base.cluster_state.get().as_ref());
+            let cluster = self.base.cluster_state.get();
+            unknown.count(&items, cluster.as_ref());
+            unknown.awaiting_backup += self
+                .garbage_check(node_map, cluster.as_ref())
+                .awaiting_backup(&items);
             if !self.delete_page(items, node_map, open).await? {
                 schedule.note_unplanned_work();
             }
             if !schedule.advance(next, clock::now()) {
                 self.findings.set_waiting_deletions(unknown.found.copies);
+                self.findings.set_awaiting_backup(unknown.awaiting_backup);
+                if unknown.awaiting_backup > 0 {
+                    self.hasten_backups().await;
+                }
                 return Ok(());
             }
             tokio::task::yield_now().await;
@@ -159,15 +170,18 @@ impl Repairer {
 
     fn due_copies(&self, page: &[(ChunkId, ChunkRow)], nodes: &NodeMap, open: &mut OpenTasks) -> DueCopies {
         let cluster = self.base.cluster_state.get();
+        self.garbage_check(nodes, cluster.as_ref()).due_copies(page, open)
+    }
+
+    fn garbage_check<'a>(&self, nodes: &'a NodeMap, cluster: Option<&'a ClusterRow>) -> GarbageCheck<'a> {
         let settings = self.base.settings();
-        let check = GarbageCheck {
+        GarbageCheck {
             nodes,
-            cluster: cluster.as_ref(),
+            cluster,
             now: self.base.now(),
             grace: settings.gc_grace.into(),
             inactive_after: settings.node_inactive_after.into(),
-        };
-        check.due_copies(page, open)
+        }
     }
 
     async fn delete_copies(&self, copies: Vec<(ChunkId, NodeId)>) -> Result<DeletionCounts, ServiceError> {

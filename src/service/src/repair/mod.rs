@@ -6,6 +6,7 @@
 //! command checks its own preconditions, so a replica that wrongly considers itself leader does no harm.
 
 mod audits;
+mod backup_mark;
 mod changes;
 mod chunks;
 mod controls;
@@ -135,6 +136,7 @@ impl Repairer {
             .set_brake(term, node_map.brake.as_ref(), has_heard_nodes);
         self.findings.set_window(repair.pace.window());
         self.follow_outages(&node_map, &mut repair.outages).await?;
+        self.follow_backups(&node_map).await?;
         if repair
             .policies_read_at
             .is_none_or(|at| clock::since(at) >= POLICY_INTERVAL)

@@ -29,6 +29,8 @@ pub struct RepairReport {
     pub looked_at: u64,
     /// Unknown chunks that are kept until an operator decides.
     pub waiting_deletions: u64,
+    /// Unreferenced chunks that wait for a newer backup.
+    pub chunks_awaiting_backup: u64,
     /// Nodes whose copies do not justify the deletion of others.
     pub unproven_nodes: usize,
     /// Bytes that nodes were assigned to copy since this process started, by class.
@@ -129,6 +131,16 @@ impl RepairState {
             log_deletions_stopped(chunks);
         }
         report.waiting_deletions = chunks;
+    }
+
+    /// Stores the number of unreferenced chunks that wait for a newer backup.
+    pub(super) fn set_awaiting_backup(&self, chunks: u64) {
+        self.lock().report.chunks_awaiting_backup = chunks;
+    }
+
+    /// Returns the state of scheduled backups.
+    pub(super) fn backups(&self) -> BackupSchedule {
+        self.lock().report.backups
     }
 
     /// Stores the number of nodes whose copies do not justify the deletion of others.
@@ -279,6 +291,8 @@ pub struct RepairStatistics {
     pub rebalances: bool,
     /// Unknown chunks that are kept until an operator decides.
     pub waiting_deletions: u64,
+    /// Unreferenced chunks that wait for a newer backup.
+    pub chunks_awaiting_backup: u64,
     /// The last attempt at a scheduled backup failed.
     pub backups_are_failing: bool,
     /// Scheduled backups.
@@ -307,6 +321,7 @@ impl From<RepairReport> for RepairStatistics {
             }),
             rebalances: report.rebalances,
             waiting_deletions: report.waiting_deletions,
+            chunks_awaiting_backup: report.chunks_awaiting_backup,
             backups_are_failing: report.backups_are_failing,
             backups: report.backups,
             policy_copies: report.policy_copies,

@@ -387,6 +387,8 @@ fn update_cluster() -> impl Strategy<Value = Action> {
         1 => Just(UpdateCluster::UpgradedWithoutBackup),
         1 => Just(UpdateCluster::OutageEnded),
         1 => Just(UpdateCluster::WantBackup),
+        1 => proptest::option::of(Just(until)).prop_map(UpdateCluster::BackedUp),
+        1 => Just(UpdateCluster::DeleteWaiting { until }),
         1 => any::<bool>().prop_map(UpdateCluster::PauseRepair),
         1 => any::<Option<u64>>().prop_map(UpdateCluster::ThrottleRepair),
     ]

@@ -36,20 +36,24 @@ pub(in crate::rest) async fn status(
 
 impl FromQuery for DeletionDecision {
     fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
-        Ok(match pairs.number("as_of", 0..=i64::MAX)? {
-            Some(as_of) => Self::ApproveAsOf(Timestamp::from_millis(as_of.unsigned_abs())),
-            None => Self::Approve,
+        let as_of = pairs.number("as_of", 0..=i64::MAX)?;
+        Ok(Self::Approve {
+            as_of: as_of.map(|as_of| Timestamp::from_millis(as_of.unsigned_abs())),
+            includes_kept: pairs.flag("include_kept")?,
         })
     }
 }
 
 /// Delete the unknown chunks, and trust the restored state
 ///
-/// Applies to the chunks that nodes have reported so far, and adopts nodes from another cluster. Nothing is approved
+/// Applies to the chunks that nodes have reported so far, except kept ones, and adopts nodes from another cluster. Nothing is approved
 /// unless all chunks are counted in time. Requests are idempotent without an idempotency key.
 #[utoipa::path(
     post, path = "/api/v1/deletions/approve", operation_id = "approve_deletions", tag = "repair",
-    params(("as_of" = Option<Count>, Query, description = "Approve only what the status with this `as_of` showed.")),
+    params(
+        ("as_of" = Option<Count>, Query, description = "Approve only what the status with this `as_of` showed."),
+        ("include_kept" = Option<bool>, Query, description = "Also delete the chunks that an operator has kept."),
+    ),
     responses((status = 200, description = "The chunks will be deleted after their quarantine.", body = Success)),
 )]
 pub(in crate::rest) async fn approve(

@@ -13,7 +13,8 @@ use super::draft::{Draft, is_kept};
 use super::register_file::check_replaced;
 use crate::context::Context;
 use crate::effects::Effects;
-use crate::id::{ContentHash, FileId, RequestId, Stage};
+use crate::gate::versions::has_same_sizes;
+use crate::id::{ChunkId, ContentHash, FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::{FileOutcome, Response};
 use crate::row::{Fate, FileChunk, FileKind, FileRow, Metadata, MovedFrom, Provenance};
@@ -192,7 +193,14 @@ impl ComposeFile {
         if target.is_current() && context.records_attributes() {
             self.settle_attributes(&mut row, known);
         }
-        let same = known.filter(|known| known.has_same_content(&row) && known.kind() == row.kind());
+        let stored_size = |id: &ChunkId| view.chunks.get(id).map(|chunk| chunk.size);
+        let same = known
+            .filter(|known| known.has_same_content(&row) && known.kind() == row.kind())
+            .filter(|known| !context.has_gate() || has_same_sizes(known, &row, stored_size));
+        if let Some(same) = same.filter(|_| context.has_gate()) {
+            // Otherwise, an author who has only named the chunks could lock the readers of the file out.
+            row.provenance.is_unproven &= same.provenance.is_unproven;
+        }
         let outcome = match (known, same) {
             (None, _) => FileOutcome::New,
             (_, None) => FileOutcome::Replaced,

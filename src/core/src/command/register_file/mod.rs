@@ -17,6 +17,7 @@ use super::draft::{self, Draft};
 use super::{Author, release};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
+use crate::gate::versions::overwrites_own_chunk;
 use crate::id::{ChunkId, ContentHash, FileId, NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
@@ -53,11 +54,8 @@ impl RegisterFile {
         let mut effects = self.decide_content(id, view, context)?;
         replicas::add_absent_owner(self, view, context, &mut effects.mutations);
         let replaced = view.files.get(&self.file).filter(|old| {
-            let is_other = |mutation: &Mutation| {
-                matches!(mutation, Mutation::PutFile(_, new) if new.chunks != old.chunks || new.kind() != old.kind())
-            };
-            // Nodes keep only one content under the id of a chunk.
-            !self.overwrites && effects.mutations.iter().any(is_other) && draft::is_kept(&self.file, old, self.keep_for, (view, context))
+            self.leaves_intact(old, &effects.mutations, view, context)
+                && draft::is_kept(&self.file, old, self.keep_for, (view, context))
         });
         if replaced.is_none() && !Draft::is_needed(&self.file, view) {
             return Ok(effects);
@@ -68,6 +66,19 @@ impl RegisterFile {
             draft.keep_version(id, &self.file, old);
         }
         draft.finish(effects.response)
+    }
+
+    /// Returns true if the mutations replace a file and leave its chunks intact. Nodes keep only one content under the id of a chunk.
+    fn leaves_intact(&self, old: &FileRow, mutations: &[Mutation], view: &View, context: &Context) -> bool {
+        let written = mutations.iter().find_map(|mutation| match mutation {
+            Mutation::PutFile(_, new) => Some(new),
+            _ => None,
+        });
+        let Some(new) = written else { return false };
+        if !context.has_gate() {
+            return !self.overwrites && (new.chunks != old.chunks || new.kind() != old.kind());
+        }
+        !new.has_same_content(old) && !overwrites_own_chunk(old, mutations, view, context)
     }
 
     fn decide_content(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
@@ -146,7 +157,11 @@ impl RegisterFile {
             metadata: same.and_then(|known| known.metadata.clone()),
             name: self.name.clone(),
             size: self.size,
-            hash: self.hash.clone(),
+            // The same hash in capitals would not be the same for readers.
+            hash: same
+                .filter(|_| context.has_gate())
+                .map_or(&self.hash, |known| &known.hash)
+                .clone(),
             owner: self.owner.clone(),
             created_at: same.map_or(context.now, |known| known.created_at),
             chunks: listed.into(),

@@ -51,6 +51,27 @@ fn chunk_keeps_a_node_that_may_have_a_needed_copy() {
 }
 
 #[test]
+fn garbage_keeps_its_last_node_while_the_newest_backup_may_need_it() {
+    let nodes = four_stores([store("a").draining()]);
+    let id = NodeId::from("a");
+    for (holders, backup_age, expected) in [
+        (&[("a", Stored)][..], 20, ChunkClaim::Holds(Hold::Backup)),
+        (&[("a", Stored)], 5, ChunkClaim::Released),
+        (&[("a", Stored), ("b", Stored)], 20, ChunkClaim::Released),
+    ] {
+        let mut garbage = chunk(holders);
+        garbage.home = None;
+        garbage.unreferenced_since = Some(seconds_ago(10));
+        let cluster = ClusterRow {
+            backed_up_at: Some(seconds_ago(backup_age)),
+            ..ClusterRow::default()
+        };
+        let mut check = DrainCheck::new(&id, &nodes, Some(&cluster), 3).unwrap();
+        assert_eq!(check.add_chunk(&garbage), expected, "{holders:?}");
+    }
+}
+
+#[test]
 fn rows_suffice_after_an_inventory_or_a_drain_that_cannot_refill() {
     let restarted_after_inventory = store("a").draining().disk(|disk| {
         disk.listed_at = seconds_ago(20);

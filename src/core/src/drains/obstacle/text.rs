@@ -23,7 +23,16 @@ impl fmt::Display for Obstacle {
             Self::Chunk(id, Hold::Unknown) => write!(
                 f,
                 "the node has unknown chunks, such as {id}, which block a drain even if they are kept; register \
-                 their files again, or see `coordinator deletions status` and approve their deletion"
+                 their files again, or see `coordinator deletions status` and approve their deletion, \
+                 with --include-kept if they are kept"
+            ),
+            Self::Chunk(id, Hold::Backup) => write!(
+                f,
+                "the newest backup may need chunk {id} of a deleted file, and the other nodes cannot provide it; the drain \
+                 ends with the first backup after `coordinator.gc_grace`"
+            ),
+            Self::OnHold => f.write_str(
+                "the cluster was recovered, so no copy is deleted until you end the hold; see `coordinator deletions status`",
             ),
             Self::Hidden(HiddenCopies::FaultyDisk) => f.write_str(
                 "files are unreadable, and a faulty disk on the node may have their chunks; mount it \

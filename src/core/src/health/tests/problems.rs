@@ -103,6 +103,16 @@ fn rows_of_the_cluster() -> Vec<Row> {
             ["backups_failing, 1: Scheduled backups fail"],
         ),
         row(
+            healthy().with(|scene| {
+                scene.backups.are_failing = true;
+                scene.backups.held_chunks = 7;
+            }),
+            [
+                "backups_failing, 1: Scheduled backups fail",
+                "space_held_for_backup, 7: Chunks of deleted files hold space until a backup succeeds: 7",
+            ],
+        ),
+        row(
             upgraded(WEEK - 1),
             ["no_upgrade_backup, 1: The backup before the upgrade of the data version failed"],
         ),

@@ -125,6 +125,7 @@ impl ProblemKind {
             Self::DrainsBlocked => "Too few nodes can take the chunks of draining nodes",
             Self::CertificatesExpire => "Certificates expire soon, or have expired",
             Self::BackupsFailing => "Scheduled backups fail",
+            Self::SpaceHeldForBackup => "Chunks of deleted files hold space until a backup succeeds",
             Self::NewerBackup => "Storage nodes have a newer backup than the recovered one",
             Self::NodesNotInBackup => {
                 "Storage nodes have joined after the recovered backup, and have no access"
@@ -234,6 +235,10 @@ impl ProblemKind {
                  it has not renewed its own."
             }
             Self::BackupsFailing => "The logs of the replicas, and of any node named here, show the reason.",
+            Self::SpaceHeldForBackup => {
+                "A recovery from the last backup would need them. Repair the backups, or turn them off to free the \
+                 space at once."
+            }
             Self::NodesNotInBackup => {
                 "Send each owner the line from `coordinator node invite --node ID`. The nodes keep their chunks, \
                  so files that count as lost may return with them."

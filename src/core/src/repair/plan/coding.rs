@@ -97,7 +97,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         };
         let copies = || copies_on(row, &health.available);
         let is_stable = row.strength_on(&health.available) >= target.strength && health.draining.is_empty();
-        if !is_stable {
+        if !is_stable || self.round.is_on_hold {
             return wait;
         }
         // The events of these tasks bring the chunk back.

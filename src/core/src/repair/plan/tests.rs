@@ -45,6 +45,7 @@ fn plan_many(count: usize, holders: &[&str], wanted: usize, nodes: &NodeMap) -> 
         placement: PLACEMENT,
         coding: CODING,
         trim_after: Millis::new(0),
+        is_on_hold: false,
         now: NOW,
         seed: 0,
         promised: &BTreeMap::new(),

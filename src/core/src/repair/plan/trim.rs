@@ -178,12 +178,8 @@ impl<N: NodeLookup> Planner<'_, N> {
     }
 
     pub(super) fn drop_copy(&mut self, chunk: &ChunkId, row: &ChunkRow, node: &NodeId, reason: TaskReason) {
-        if self
-            .round
-            .nodes
-            .node(node)
-            .is_some_and(|node| node.disk.may_be_foreign(row.created_at))
-        {
+        let holder = self.round.nodes.node(node);
+        if self.round.is_on_hold || holder.is_some_and(|node| node.disk.may_be_foreign(row.created_at)) {
             return;
         }
         if self.needs_verification(row) {
@@ -283,6 +279,7 @@ mod tests {
             },
             coding: crate::test_nodes::CODING,
             trim_after: delay,
+            is_on_hold: false,
             now,
             seed: 0,
             promised: &BTreeMap::new(),

@@ -208,7 +208,14 @@ impl Delivery {
         {
             return false;
         }
-        let may_delete = |cluster: &ClusterRow| cluster.may_tell_deletion(&self.cluster_id, task.created_at);
+        let may_delete = |cluster: &ClusterRow| {
+            let is_kept = self
+                .view
+                .chunks
+                .get(chunk)
+                .is_some_and(|row| cluster.is_kept(row));
+            !is_kept && cluster.may_tell_deletion(&self.cluster_id, task.created_at)
+        };
         task.kind != TaskKind::Delete
             || !self.is_disputed && self.view.cluster.as_ref().is_none_or(may_delete)
     }

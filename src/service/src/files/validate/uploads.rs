@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use zephyrfs_core::command::ChangePolicy;
+use zephyrfs_core::id::is_hash;
 use zephyrfs_core::row::capability::CHUNKS_HTTP;
 use zephyrfs_core::row::{Attributes, FileKind, MAX_DATA_SHARDS, Metadata, Publicity, content_size};
 use zephyrfs_core::units::{ByteSize, Millis};
@@ -33,14 +34,6 @@ pub(crate) fn copies(max: u32, copies: u32) -> Result<u32, ServiceError> {
         );
     }
     Ok(copies)
-}
-
-/// Returns true if a text has the form of the ids that `store` derives from the content.
-pub(crate) fn is_hash(text: &str) -> bool {
-    text.len() == 64
-        && text
-            .bytes()
-            .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 /// Validates an upload.

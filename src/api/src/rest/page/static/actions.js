@@ -158,7 +158,7 @@ export const approveDeletions = (as_of) => ({
   title: "Delete the unknown chunks?",
   button: "Approve the deletion",
   effects: [
-    "The unknown chunks shown, also the kept ones, are deleted after their quarantine. This cannot be undone.",
+    "The unknown chunks that wait are deleted after their quarantine. This cannot be undone. Kept chunks stay.",
     "The restored state of the coordinator is trusted. If it is older than some files, their data is lost.",
     "Nodes from another cluster belong to this one from now on.",
   ],
