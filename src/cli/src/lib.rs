@@ -22,6 +22,7 @@ mod list;
 mod node;
 pub mod output;
 mod policy;
+mod question;
 mod repair;
 pub mod session;
 mod status;

@@ -101,13 +101,30 @@ fn controls_and_approval_send_their_values() {
             "repair/throttle",
             r#"{"bytes_per_second":0}"#,
         ),
-        ("deletions approve --as-of 7", "deletions/approve?as_of=7", "{}"),
+        (
+            "deletions approve --as-of 7 --yes",
+            "deletions/approve?as_of=7",
+            "{}",
+        ),
+        (
+            "deletions approve --include-kept --yes",
+            "deletions/approve?include_kept=true",
+            "{}",
+        ),
     ] {
         let server = server(&[json!({"success": true})]);
         run_against(&server, "table", line).table();
         assert_eq!(server.lines(), [format!("POST /api/v1/{path}")]);
         assert_eq!(server.received()[0].body, body);
     }
+}
+
+#[test]
+fn approval_with_nothing_at_stake_covers_only_what_was_counted() {
+    let status = json!({"waiting": {"chunks": 0, "bytes": 0}, "kept": {"chunks": 5, "bytes": 9}, "as_of": 7});
+    let server = server(&[status, json!({"success": true})]);
+    run_against(&server, "table", "deletions approve").table();
+    assert_eq!(server.lines()[1], "POST /api/v1/deletions/approve?as_of=7");
 }
 
 #[test]

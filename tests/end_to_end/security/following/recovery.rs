@@ -194,6 +194,8 @@ async fn recovery_at_a_new_address_holds_deletions_and_readmits_a_later_node() {
         .ask("coordinator file list --deleted | grep -q '\"deleted\"'")
         .await;
 
+    let unattended = "! coordinator deletions approve </dev/null 2>&1";
+    assert!(site.shell.ask(unattended).await.contains("add --yes"));
     site.shell.ask("coordinator deletions keep").await;
     site.until_succeeds("coordinator file list --deleted >versions; ! grep '\"deleted\"' versions")
         .await;
