@@ -19,14 +19,16 @@ use zephyrfs_service::backups::Location;
 use zephyrfs_service::jobs::Jobs;
 use zephyrfs_service::{IdSource, Limits, Service, Settings};
 
+use super::backups;
 use super::engine::{MemoryEngine, REPLICAS, Shared};
 use super::network::{Network, Process};
-use crate::story::CHUNK;
+use crate::story::{BACKUP_INTERVAL, CHUNK};
 
 pub(super) struct Cluster {
     name: &'static str,
     pub(super) policy: Settings,
     pub(super) auth: AuthMode,
+    pub(super) has_backups: bool,
     pub(super) shared: Arc<Mutex<Shared>>,
     pub(super) replicas: Vec<Process>,
     network: Arc<Network>,
@@ -43,6 +45,7 @@ impl Cluster {
             name,
             policy,
             auth: AuthMode::Off,
+            has_backups: false,
             shared: Arc::new(Mutex::new(shared)),
             replicas: Vec::new(),
             network: Arc::clone(network),
@@ -70,12 +73,16 @@ impl Cluster {
         self.replicas = (0..REPLICAS).map(|replica| self.start_replica(replica)).collect();
     }
 
-    fn start_replica(&self, replica: u64) -> Process {
-        let engine: Arc<dyn Engine> = Arc::new(MemoryEngine {
+    pub(super) fn engine(&self, replica: u64) -> MemoryEngine {
+        MemoryEngine {
             shared: Arc::clone(&self.shared),
             replica,
             began: self.began,
-        });
+        }
+    }
+
+    fn start_replica(&self, replica: u64) -> Process {
+        let engine: Arc<dyn Engine> = Arc::new(self.engine(replica));
         let (metrics, random) = (Metrics::new().unwrap(), self.random.clone());
         // Not drawn, because that would give the seeds that once failed other stories.
         let key_seed = blake3::hash(format!("{replica} {:?}", self.began.elapsed()).as_bytes());
@@ -116,12 +123,19 @@ impl Cluster {
                 }),
             )
             .fallback_service(rest.into_router());
+        let shared = Arc::clone(&self.shared);
+        let has_backups = self.has_backups;
+        let interval = self.policy.heartbeat_interval * BACKUP_INTERVAL;
         self.network
             .run(&format!("{}{replica}", self.name), routes, async move {
                 let stop = CancellationToken::new();
                 let _killed = stop.clone().drop_guard();
                 service.start_jobs(&Jobs::new(engine, stop.clone()));
-                service.nodes.flush_heartbeats_until(stop).await;
+                tokio::select! {
+                    biased;
+                    () = backups::schedule(&service, &shared, replica, interval), if has_backups => {}
+                    () = service.nodes.flush_heartbeats_until(stop) => {}
+                }
             })
     }
 }

@@ -21,6 +21,9 @@ use zephyrfs_core::row::{ChunkRow, FileRow, NamedRow, TaskRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{ClusterClock, EncodedRows, Engine, Envelope, Proposal, ReadSet, Response, Totals, View};
 
+use super::backups::Backup;
+use super::bugs::Bug;
+
 /// Time before a command is applied, and again before its response. Other work happens in between.
 const LATENCY: Duration = Duration::from_millis(2);
 /// The clock at the start, in Unix milliseconds.
@@ -53,6 +56,10 @@ pub(super) struct Shared {
     pub(super) settings: String,
     /// The replicas report that they have different rows.
     pub(super) is_disputed: bool,
+    /// The newest backup that would survive the replicas.
+    pub(super) backup: Option<Backup>,
+    pub(super) backups_fail: bool,
+    pub(super) bug: Option<Bug>,
     registry_version: u64,
     report: Option<(u64, Arc<[u8]>)>,
     clock: ClusterClock,
@@ -76,16 +83,20 @@ impl MemoryEngine {
         }
     }
 
-    fn apply(&self, proposal: Proposal) -> Result<At<Response>, EngineError> {
-        let envelope = Envelope {
+    pub(super) fn apply(&self, proposal: Proposal) -> Result<At<Response>, EngineError> {
+        let mut envelope = Envelope {
             proposed_at: self.now(),
             proposal,
         };
         let Shared {
             stored,
             registry_version,
+            bug,
             ..
         } = &mut *self.shared.lock();
+        if let Some(bug) = bug {
+            bug.distort(&mut envelope.proposal.command, &mut stored.model);
+        }
         let (index, nodes) = (
             AppliedIndex::new(stored.log.len() as u64 + 1),
             stored.model.nodes().clone(),

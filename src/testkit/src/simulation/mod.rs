@@ -1,6 +1,8 @@
 //! The code that we ship, in one thread and in virtual time: the coordinator's APIs, service and jobs, `store` with the
 //! node agent, and the SDK. Only the engine, the disks, the network and the clock are replaced.
 
+mod backups;
+mod bugs;
 mod cluster;
 mod engine;
 mod foreign;
@@ -14,6 +16,7 @@ use zephyrfs_core::Envelope;
 
 use crate::conformance::Sequence;
 use crate::story::{self, Finding, Kind, Plan, Report};
+pub use bugs::Bug;
 pub use world::Simulation;
 
 /// Number of events in a simulated story.

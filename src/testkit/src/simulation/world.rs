@@ -1,6 +1,6 @@
 //! The simulated machines, and what each fault does to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,12 +13,15 @@ use tokio::time::sleep;
 use tracing::Instrument as _;
 use zephyrfs_api::auth::AuthMode;
 use zephyrfs_client::{Client, Files, NodeClient, PutOptions, StoreOptions};
-use zephyrfs_core::Envelope;
+use zephyrfs_core::command::UpdateCluster;
+use zephyrfs_core::id::RequestId;
+use zephyrfs_core::{Command, Envelope, Proposal};
 use zephyrfs_proto::coordinator::connectivity::Check;
 use zephyrfs_runtime::Random;
 use zephyrfs_service::Settings;
 use zephyrfs_store::{Embedded, Limits, Settings as StoreSettings};
 
+use super::bugs::Bug;
 use super::cluster::{Cluster, cluster_id};
 use super::engine::Stored;
 use super::foreign::{Foreign, ForeignNode};
@@ -108,6 +111,7 @@ impl Simulation {
             backups: BTreeMap::new(),
             logs: Vec::new(),
         };
+        world.cluster.has_backups = plan.has_backups();
         world.cluster.start();
         for _ in 0..plan.nodes {
             world.add_empty(Kind::NewNode);
@@ -120,6 +124,21 @@ impl Simulation {
         let mut logs = self.logs.clone();
         logs.push(self.cluster.shared.lock().stored.log.clone());
         logs
+    }
+
+    /// Gives the coordinator a bug.
+    pub fn plant(&self, bug: Option<Bug>) {
+        self.cluster.shared.lock().bug = bug;
+    }
+
+    /// Puts deletions on hold, as a recovery does.
+    pub fn hold_deletions(&self) {
+        let proposal = Proposal {
+            id: RequestId::from_bytes([0; 16]),
+            idempotency: None,
+            command: Command::UpdateCluster(UpdateCluster::Hold),
+        };
+        self.cluster.engine(0).apply(proposal).unwrap();
     }
 
     /// Lets the replicas report that they have different rows, or ends that.
@@ -336,6 +355,7 @@ impl Simulation {
             stored.cluster_id = cluster_id(&format!("restored{}", self.logs.len()));
         }
         self.with_stopped_cluster(|world| {
+            world.cluster.shared.lock().backup = None;
             world
                 .logs
                 .push(std::mem::replace(&mut world.cluster.shared.lock().stored, stored).log)
@@ -606,6 +626,11 @@ impl World for Simulation {
         decode_disks(self.nodes.iter().map(look).collect())
     }
 
+    fn backed_up_chunks(&self) -> BTreeSet<String> {
+        let backup = self.cluster.shared.lock().backup.clone();
+        backup.map(|backup| backup.chunks).unwrap_or_default()
+    }
+
     fn sent_bytes(&self) -> Vec<u64> {
         (0..self.nodes.len())
             .map(|number| self.network.sent_by(&format!("n{number}")))
@@ -699,6 +724,7 @@ impl World for Simulation {
             Kind::ClosedHome => self.network.set(kind, &self.zone_of(node), true),
             Kind::LeaderChange => self.cluster.shared.lock().term += 1,
             Kind::Downtime => self.cluster.replicas.clear(),
+            Kind::FailingBackups => self.cluster.shared.lock().backups_fail = true,
             Kind::ClockJump => {
                 self.cluster.shared.lock().clock_error = dice.random_range(-500..500_i64).pow(3)
             }
@@ -718,6 +744,7 @@ impl World for Simulation {
     async fn end(&mut self, kind: Kind, node: usize) {
         match kind {
             Kind::Downtime => self.cluster.start(),
+            Kind::FailingBackups => self.cluster.shared.lock().backups_fail = false,
             Kind::ClockJump => self.cluster.shared.lock().clock_error = 0,
             Kind::Restore | Kind::Rollback => {
                 let stored = self.backups.remove(&kind).unwrap();

@@ -43,6 +43,11 @@ impl Clients {
     pub(super) fn is_busy(&self) -> bool {
         !self.uploads.is_empty()
     }
+
+    /// Keeps all later events away from a file and its versions.
+    pub(super) fn leave_alone(&mut self, id: String, beat: std::time::Duration) {
+        self.busy.insert(id, Instant::now() + beat * 1_000_000);
+    }
 }
 
 fn random_content(dice: &mut Dice) -> Vec<u8> {
@@ -84,6 +89,7 @@ impl<W: World> Story<'_, W> {
             (Kind::Put | Kind::InterruptedPut | Kind::AbandonedPut, ..) => (new, vec![fresh]),
             // Foreign programs name chunks after their file, so they share none, and two writers would mix their content.
             _ if self.plan.is_foreign => return Ok(false),
+            (Kind::Tamper, Some(id), _) => return self.tamper(id, dice).await,
             (Kind::Move | Kind::Copy | Kind::Expire, Some(id), _) => {
                 return Ok(self.copy(kind, id, new, dice).await);
             }

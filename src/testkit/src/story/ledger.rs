@@ -138,6 +138,11 @@ impl Ledger {
         }
     }
 
+    /// Returns true if a fault has ever destroyed a copy of a chunk.
+    pub(super) fn was_damaged(&self, chunk: &str) -> bool {
+        self.damaged.contains_key(chunk)
+    }
+
     /// Returns the files whose version is certain, each with each of its chunks.
     pub(super) fn needs(&self) -> impl Iterator<Item = (&String, &String)> {
         let certain = self.files.iter().filter(|(_, versions)| versions.len() == 1);

@@ -1,6 +1,7 @@
 //! Plays a [`Plan`] in a [`World`], and checks each [`Property`]. It knows the product only through its public API.
 
 mod clients;
+mod history;
 mod ledger;
 mod plan;
 mod policies;
@@ -22,6 +23,7 @@ use zephyrfs_coding::Shard;
 use zephyrfs_service::Settings;
 
 use clients::Clients;
+use history::History;
 use ledger::{Ledger, count_copies};
 pub use plan::{Dice, Event, Kind, Plan};
 pub use shards::{Files, chunk_of, decode_disks, falsify, strength};
@@ -34,6 +36,8 @@ pub const LARGE_CHUNK: usize = 17_000;
 pub const AWAY: u32 = 40;
 /// Period of the scrub in heartbeat intervals.
 pub const SCRUB: u32 = 30;
+/// Interval of backups in heartbeat intervals.
+pub const BACKUP_INTERVAL: u32 = 4;
 /// Timeout of an operator's requests.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -78,6 +82,10 @@ pub trait World {
     /// Returns the bytes that each node has sent so far; empty if this world does not count them.
     fn sent_bytes(&self) -> Vec<u64> {
         Vec::new()
+    }
+    /// Returns the chunks of the files that are current in the newest backup; empty if this world has none.
+    fn backed_up_chunks(&self) -> BTreeSet<String> {
+        BTreeSet::new()
     }
     /// Stores a file in chunks of [`chunk_size`].
     fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()>;
@@ -133,6 +141,10 @@ impl NodeTruth {
 pub enum Property {
     /// No deletion, no cut and no "can be switched off" makes acknowledged data unreadable or weaker.
     Safe,
+    /// Whatever clients send, every version of an uploaded file is readable until its time.
+    Kept,
+    /// A recovery from the newest surviving backup can read every file that was current in it.
+    Recoverable,
     /// After a scrub and an inventory, reported copies and health match the disks.
     Honest,
     /// Once faults have lasted for their detection time, the answers of `status` match real reads, writes and copies.
@@ -158,6 +170,11 @@ pub struct Finding {
 }
 
 impl Property {
+    /// Returns true if a finding may only show that work is not finished yet.
+    const fn can_heal(self) -> bool {
+        !matches!(self, Self::Safe | Self::Kept | Self::Recoverable)
+    }
+
     fn fails<T>(self, symptom: &'static str, details: impl fmt::Display) -> Result<T, Finding> {
         Err(Finding {
             property: self,
@@ -192,6 +209,7 @@ pub async fn play(plan: &Plan, world: &mut impl World) -> Report {
         began: Instant::now(),
         postponed: Duration::ZERO,
         ledger: Ledger::default(),
+        history: History::default(),
         backups: BTreeMap::new(),
         stranded: BTreeSet::new(),
         replaced_disks: Vec::new(),
@@ -225,6 +243,7 @@ struct Story<'a, W> {
     beat: Duration,
     lowest_factor: u32,
     ledger: Ledger,
+    history: History,
     /// The ledger and the disks at the time of each backup.
     backups: BTreeMap<Kind, (Ledger, Vec<NodeTruth>)>,
     /// Files whose copies moved after the backup that was restored, on nodes without inventories. Nothing can locate them.
@@ -302,11 +321,10 @@ impl<W: World> Story<'_, W> {
     fn check_safety(&mut self) -> Result<(), Finding> {
         let unknowable = self.world.policy().node_timeout + self.beat * 2;
         let mut check = || {
-            self.ledger.check(
-                &count_copies(&self.world.truth()),
-                self.lowest_factor as usize,
-                unknowable,
-            )
+            let copies = count_copies(&self.world.truth());
+            self.ledger
+                .check(&copies, self.lowest_factor as usize, unknowable)?;
+            self.check_history(&copies)
         };
         // Real disks change while they are listed, so one look can miss a chunk that moves.
         check().or_else(|_| check())
@@ -397,6 +415,7 @@ impl<W: World> Story<'_, W> {
             Kind::Keep => self.order(&["deletions", "keep"], json!({})).await,
             Kind::KeepLostFiles => true,
             Kind::Examine => self.examine().await?,
+            Kind::ReadHistory => self.read_history(dice).await?,
             Kind::Approve => self.approve().await,
             Kind::ReleaseBrake => self.order(&["repair", "release"], json!({})).await,
             Kind::ChangeFactor => {
@@ -461,7 +480,10 @@ impl<W: World> Story<'_, W> {
                 }
                 self.backups.insert(kind, (self.ledger.clone(), disks));
             }
-            Kind::EmptyState => self.ledger.roll_back(&Ledger::default()),
+            Kind::EmptyState => {
+                self.ledger.roll_back(&Ledger::default());
+                self.history.roll_back();
+            }
             _ => {}
         }
         if !kind.is_instant() {
@@ -475,6 +497,7 @@ impl<W: World> Story<'_, W> {
         if let Some((backup, disks)) = self.backups.remove(&kind) {
             self.finish_uploads().await;
             self.ledger.roll_back(&backup);
+            self.history.roll_back();
             if self.plan.is_foreign {
                 let now = self.world.truth();
                 let has_moved = |chunk: &String| {
@@ -510,6 +533,9 @@ impl<W: World> Story<'_, W> {
             match self.ask(&["nodes", &id, "drain"]).await {
                 Ok(drain) if drain["drained"] == true => {
                     self.note(format!("{id} is drained and switched off"));
+                    // No node verifies the other copies of garbage, so the drain may have relied on a false one.
+                    let drained = self.world.truth().swap_remove(node);
+                    self.history.excuse_backup(|chunk| drained.holds(chunk));
                     self.world
                         .begin(Kind::DeadNode, node, &mut Dice::seed_from_u64(0))
                         .await;
@@ -545,16 +571,24 @@ impl<W: World> Story<'_, W> {
 
     async fn approve(&mut self) -> bool {
         self.ledger.orphans.clear();
-        self.order(&["deletions", "approve"], json!({})).await
+        // After a restore, the chunks of earlier versions count as unknown, even if a later file has shared them.
+        let was_restored = self.was_restored();
+        self.history.excuse_backup(|_| was_restored);
+        let request = Request::post(["deletions", "approve"], &json!({}), RetrySafety::Idempotent).unwrap();
+        self.send_order("deletions approve", request.query("include_kept", "true"))
+            .await
     }
 
     /// Sends a command of the operator. Returns false if it was refused or not answered.
     async fn order(&mut self, path: &[&str], body: Value) -> bool {
         let request = Request::post(path, &body, RetrySafety::Idempotent).unwrap();
+        self.send_order(&path.join(" "), request).await
+    }
+
+    async fn send_order(&mut self, name: &str, request: Request<'_>) -> bool {
         let failure = self.world.operator().send(&request, TIMEOUT).await.err();
         self.note(format!(
-            "{}{}",
-            path.join(" "),
+            "{name}{}",
             failure
                 .as_ref()
                 .map_or_else(String::new, |error| format!(": {error}"))

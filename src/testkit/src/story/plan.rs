@@ -132,6 +132,10 @@ pub enum Kind {
     Examine,
     /// Users keep the files that faults have destroyed, so these must raise an alert
     KeepLostFiles,
+    /// A client tries to end the version of a file with the previous server's calls
+    Tamper,
+    /// The versions of a deleted or replaced file are looked up
+    ReadHistory,
     /// A node is drained, and switched off when the coordinator allows it
     Drain,
     /// The same, and the node is unregistered
@@ -156,6 +160,8 @@ pub enum Kind {
     LeaderChange,
     /// All replicas are down for a while
     Downtime,
+    /// No backup succeeds for a while. Only stories with this event have backups
+    FailingBackups,
     /// The leader's clock is wrong for a while
     ClockJump,
     /// The coordinator starts without its state
@@ -167,6 +173,9 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// The kinds that [`Plan::with_history`] adds.
+    pub const ABOUT_HISTORY: [Self; 3] = [Self::FailingBackups, Self::Tamper, Self::ReadHistory];
+
     /// Returns all kinds.
     pub fn all() -> Vec<Self> {
         Self::value_variants().to_vec()
@@ -241,7 +250,22 @@ pub struct Plan {
 
 impl Plan {
     /// Draws `count` events, after some files. Each plan has only a few of the kinds, so that these overlap often.
+    ///
+    /// The kinds about history are not drawn with the others, because they need deletions. Every third seed gets them in addition.
     pub fn random(seed: u64, kinds: &[Kind], count: usize) -> Self {
+        let (about_history, others): (Vec<_>, Vec<_>) = kinds
+            .iter()
+            .copied()
+            .partition(|kind| Kind::ABOUT_HISTORY.contains(kind));
+        let plan = Self::draw(seed, &others, count);
+        if seed.is_multiple_of(3) && !plan.is_foreign {
+            plan.with_history(&about_history)
+        } else {
+            plan
+        }
+    }
+
+    fn draw(seed: u64, kinds: &[Kind], count: usize) -> Self {
         let mut dice = Dice::seed_from_u64(seed);
         let examines = kinds.contains(&Kind::Examine);
         let may_have_homes = kinds.contains(&Kind::ClosedHome);
@@ -314,6 +338,39 @@ impl Plan {
         }
     }
 
+    /// Adds two rounds in which files are deleted and replaced, with these kinds around them.
+    #[must_use]
+    pub fn with_history(mut self, kinds: &[Kind]) -> Self {
+        use Kind::{Delete, FailingBackups, ReadHistory, Replace, Tamper};
+        let end = self.events.last().map_or(0.0, |event| event.at);
+        if kinds.is_empty() || end < 1.0 {
+            return self;
+        }
+        let mut dice = Dice::seed_from_u64(!self.seed);
+        for _ in 0..2 {
+            let mut at = dice.random_range(end / 4.0..end);
+            for kind in [FailingBackups, Replace, Delete, Tamper, ReadHistory] {
+                at += dice.random_range(0.0..3.0);
+                let event = Event {
+                    kind,
+                    at,
+                    lasts: dice.random_range(10.0..50.0),
+                    seed: dice.random(),
+                };
+                if kinds.contains(&kind) || !Kind::ABOUT_HISTORY.contains(&kind) {
+                    self.events.push(event);
+                }
+            }
+        }
+        self.events.sort_by(|one, other| one.at.total_cmp(&other.at));
+        self
+    }
+
+    /// Returns true if the coordinator writes backups that would survive it.
+    pub(crate) fn has_backups(&self) -> bool {
+        self.events.iter().any(|event| event.kind == Kind::FailingBackups)
+    }
+
     /// Returns true if the first files have chunks that are large enough for challenges. These make a story slower.
     pub(crate) fn has_large_chunks(&self) -> bool {
         !self.is_foreign && self.events.iter().any(|event| event.kind == Kind::Cheater)
@@ -333,7 +390,9 @@ impl Plan {
             ..Settings::default()
         };
         if self.has_default_delays {
-            return policy;
+            // Any other grace period than the default is also the time for versions, which would otherwise last for a month.
+            let gc_grace = policy.gc_grace + Duration::from_millis(1);
+            return Settings { gc_grace, ..policy };
         }
         Settings {
             repair_delay: beat * 18,

@@ -50,7 +50,12 @@ impl<W: World> Story<'_, W> {
         let copies = dice.random_range(0..=MAX_COPIES as u32);
         let keep = dice
             .random_bool(0.3)
-            .then(|| format!("{}s", (self.beat * dice.random_range(0..24)).as_secs()));
+            .then(|| (self.beat * dice.random_range(0..24)).as_secs());
+        if let Some(seconds) = keep {
+            self.history
+                .note_retention(prefix.clone(), Duration::from_secs(seconds));
+        }
+        let keep = keep.map(|seconds| format!("{seconds}s"));
         let quota = if dice.random_bool(0.2) {
             dice.random_range(1..100) * CHUNK
         } else {

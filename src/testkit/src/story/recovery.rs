@@ -12,7 +12,9 @@ use zephyrfs_core::row::TaskReason;
 use super::ledger::count_copies;
 use super::policies::MAX_COPIES;
 use super::shards::zone_strength;
-use super::{Dice, Finding, Kind, NodeTruth, Property, SCRUB, Story, TIMEOUT, World, strength};
+use super::{
+    BACKUP_INTERVAL, Dice, Finding, Kind, NodeTruth, Property, SCRUB, Story, TIMEOUT, World, strength,
+};
 
 /// Time for restoring copies in addition to the configured delays, in heartbeat intervals. Repair after a dead node fits well.
 const REPAIR_TIMEOUT: u32 = 60;
@@ -172,7 +174,13 @@ impl<W: World> Story<'_, W> {
         })
         .await?;
         // A lost file leaves no garbage to wait for, but its nodes are still told to delete it.
-        self.wait_until(self.grace_ends + self.beat * 6).await
+        let for_backups = if self.plan.has_backups() {
+            2 * BACKUP_INTERVAL
+        } else {
+            0
+        };
+        self.wait_until(self.grace_ends + self.beat * (6 + for_backups))
+            .await
     }
 
     /// Checks that nothing happens for some heartbeat intervals.
@@ -203,7 +211,7 @@ impl<W: World> Story<'_, W> {
         let deadline = Instant::now() + limit;
         loop {
             match check(self).await {
-                Err(finding) if finding.property != Property::Safe && Instant::now() < deadline => {
+                Err(finding) if finding.property.can_heal() && Instant::now() < deadline => {
                     self.wait(4).await?
                 }
                 result => return result,

@@ -48,6 +48,7 @@ impl<W: World> Story<'_, W> {
         self.postponed += time;
         self.faults.iter_mut().for_each(|(end, ..)| *end += time);
         self.wait(DETECTION).await?;
+        self.delete_tampered_files().await?;
         for _ in 1..LOOKS {
             if self.check_answers(false).await.is_ok() {
                 return Ok(true);

@@ -6,6 +6,7 @@ mod conformance;
 mod dishonest;
 mod files;
 mod health;
+mod history;
 mod names;
 mod paging;
 mod random;

@@ -104,6 +104,7 @@ fn random_stories_that_once_failed_keep_all_properties() {
             && !(Kind::HungDisk..=Kind::Cheater).contains(kind)
             && !(Kind::Partition..=Kind::FullNetwork).contains(kind)
             && !kind.is_about_shards()
+            && !Kind::ABOUT_HISTORY.contains(kind)
     });
     for seed in [
         293, 926, 1032, 828, 2417, 2567, 124, 312, 834, 2846, 34, 5859, 6913, 7626,
@@ -123,7 +124,10 @@ fn random_stories_of_all_kinds_that_once_failed_keep_all_properties() {
     // Another list of kinds would give these seeds other events.
     let mut kinds = Kind::all();
     kinds.retain(|kind| {
-        *kind != Kind::ClosedHome && !(Kind::Sleep..=Kind::Cheater).contains(kind) && !kind.is_about_shards()
+        *kind != Kind::ClosedHome
+            && !(Kind::Sleep..=Kind::Cheater).contains(kind)
+            && !kind.is_about_shards()
+            && !Kind::ABOUT_HISTORY.contains(kind)
     });
     for seed in [1858, 1960, 3213, 721, 772, 1468] {
         assert_eq!(

@@ -43,7 +43,7 @@ impl Scene {
         .await
     }
 
-    const fn plan(nodes: usize, zones: usize, factor: u32) -> Plan {
+    pub(crate) const fn plan(nodes: usize, zones: usize, factor: u32) -> Plan {
         Plan {
             seed: 1,
             nodes,
@@ -56,7 +56,7 @@ impl Scene {
         }
     }
 
-    async fn from_plan(plan: &Plan) -> Self {
+    pub(crate) async fn from_plan(plan: &Plan) -> Self {
         let world = Simulation::start(plan);
         sleep(MINUTE).await;
         Self {

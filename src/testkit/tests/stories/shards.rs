@@ -381,8 +381,11 @@ fn backup_from_before_or_after_a_conversion_finds_the_files() {
 
 #[test]
 fn random_stories_of_networks_with_coding_that_once_failed_keep_all_properties() {
+    // Further events would give these seeds other stories.
+    let mut kinds = Kind::all();
+    kinds.retain(|kind| !Kind::ABOUT_HISTORY.contains(kind));
     for seed in [469, 907, 1632, 1740, 2337, 2630] {
-        let plan = Plan::random(seed, &Kind::all(), EVENTS);
+        let plan = Plan::random(seed, &kinds, EVENTS);
         assert_eq!(simulate(&plan).0.finding, None, "seed {seed}");
     }
 }
@@ -419,5 +422,20 @@ fn dry_run_foresees_whole_copies_if_a_wider_layout_lacks_nodes() {
         change["dry_run"] = false.into();
         scene.post(&["policies"], change).await;
         scene.until_files((4 * CHUNKS, 0), 3).await;
+    });
+}
+
+#[test]
+fn shards_outlast_an_outdated_policy_and_a_drain_until_the_hold_ends() {
+    in_virtual_time(async {
+        let scene = Scene::with_coded_file(6, 1).await;
+        scene.world.hold_deletions();
+        let outdated = json!({"prefix": "", "copies": 1, "data_shards": 1});
+        scene.post(&["policies"], outdated).await;
+        assert!(scene.drain(0).await.unwrap().contains("end the hold"));
+        assert_eq!((scene.files(), scene.lowest_strength()), (CODED, 3));
+
+        scene.post(&["deletions", "keep"], json!({})).await;
+        scene.until_files((CHUNKS, 0), 1).await;
     });
 }

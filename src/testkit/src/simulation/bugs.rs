@@ -1,0 +1,39 @@
+//! Bugs that tests plant in the coordinator, to show that the checker finds them.
+
+use zephyrfs_core::Command;
+use zephyrfs_core::command::{DiscardFiles, UpdateCluster};
+use zephyrfs_core::encoding::Version;
+use zephyrfs_core::id::{FileId, Stage};
+use zephyrfs_core::model::Model;
+
+/// A fault of the coordinator's rules.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Bug {
+    /// Registrations follow the rules from before the gate, so some leave no version.
+    RegistersWithoutGate,
+    /// Versions end with the next heartbeat.
+    ExpiresAtOnce,
+    /// Garbage does not wait for backups.
+    IgnoresBackups,
+}
+
+impl Bug {
+    /// Changes a command, or the rules that decide it.
+    pub(super) fn distort(self, command: &mut Command, model: &mut Model) {
+        model.set_version(Version::NEWEST);
+        let is_readable_version =
+            |id: &&FileId| id.stage() == Stage::Deleted && !model.files()[*id].chunks.is_empty();
+        let version = model.files().keys().find(is_readable_version).cloned();
+        match (self, &mut *command, version) {
+            (Self::RegistersWithoutGate, Command::RegisterFile(_), _) => model.set_version(Version(16)),
+            (Self::ExpiresAtOnce, Command::RecordHeartbeats(_), Some(version)) => {
+                *command = Command::DiscardFiles(DiscardFiles {
+                    files: vec![version],
+                    lifetimes: None,
+                });
+            }
+            (Self::IgnoresBackups, Command::UpdateCluster(UpdateCluster::BackedUp(at)), _) => *at = None,
+            _ => {}
+        }
+    }
+}
