@@ -2589,6 +2589,11 @@ pub struct BegunUpload {
     #[serde(default)]
     #[schema(required)]
     pub chunks: ::prost::alloc::vec::Vec<ChunkTargets>,
+    /// Number of copies that the file should have.
+    #[prost(uint32, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub wanted_copies: u32,
 }
 /// The storage nodes for one chunk of an upload.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2994,6 +2999,10 @@ pub struct ComposeFileRequest {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[serde(default)]
     pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Move a file even if that makes it public, or its new policy protects it less.
+    #[prost(bool, tag = "20")]
+    #[serde(default)]
+    pub allow_weaker_policy: bool,
 }
 /// A current file, one of its versions, or an upload of the target.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3230,7 +3239,8 @@ pub struct GetFileVersionRequest {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetPolicyRequest {
-    /// Id prefix of its files. Empty: all files.
+    /// `photos/` is a folder, `photos` the folder or the file of that name, and `photos*` all ids that start with `photos`. Empty: all
+    /// files. A policy of an older release keeps the name with which it was set.
     #[prost(string, tag = "1")]
     #[serde(default)]
     pub prefix: ::prost::alloc::string::String,
@@ -3261,11 +3271,11 @@ pub struct SetPolicyRequest {
     #[serde(default)]
     pub encryption: ::core::option::Option<::prost::alloc::string::String>,
     /// `on` lets everybody read the current files that are not encrypted, `including-encrypted` the others too, and `off` none. The
-    /// first two need a prefix that ends with a slash. Empty clears the setting.
+    /// first two need a folder. Empty clears the setting.
     #[prost(string, optional, tag = "8")]
     #[serde(default)]
     pub public: ::core::option::Option<::prost::alloc::string::String>,
-    /// `expire_after` comes from a lifecycle rule of S3. Gateways change only such an expiry.
+    /// `expire_after` comes from a lifecycle rule of S3. Gateways change only such an expiry. `prefix` is raw then, without a star.
     #[prost(bool, tag = "9")]
     #[serde(default)]
     pub is_lifecycle_rule: bool,
@@ -3381,6 +3391,7 @@ pub struct ListPoliciesResponse {
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FilePolicy {
+    /// Start of the ids of its files. To name the policy in a request, add a star unless it is empty or ends with a slash.
     #[prost(string, tag = "1")]
     #[serde(default)]
     #[schema(required)]
@@ -3440,6 +3451,11 @@ pub struct FilePolicy {
     #[serde(default)]
     #[schema(required)]
     pub data_shards: u32,
+    /// `prefix` is a folder, and the policy also covers the file with that folder's name.
+    #[prost(bool, tag = "20")]
+    #[serde(default)]
+    #[schema(required)]
+    pub includes_file: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LearnClusterRequest {}

@@ -133,7 +133,7 @@ class Story:
 
     def roll_back(self, _):
         moment, then = self.dice.choice(self.past)
-        self.network.command("file", "restore", self.bucket, "--at", moment, "--delete")
+        self.network.command("file", "restore", self.bucket, "--at", moment, "--delete", "--yes")
         self.model = dict(then)
 
     def stored(self, name, moment):

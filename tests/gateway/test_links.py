@@ -164,13 +164,14 @@ def test_drop_stores_only_what_was_counted(user):
     assert user.ids() == ["inbox/", "inbox/b"]
 
 
-def test_programs_get_links_beyond_the_limit_of_the_list(network, user):
+def test_link_beyond_the_limit_of_the_list_is_refused_unless_it_is_unlisted(network, user):
     user.put("a", b"a")
     body = {"file_id": f"{user.folder}a", "operation": "read", "valid_for": "1h"}
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda _: coordinator(network, user, "links", body), range(999)))
     assert user.share("a")["link_id"]
-    link = user.share("a")
+    assert user.call("POST", "/api/links", json={"id": f"{user.folder}a"}).status_code == 409
+    link = user.share("a", unlisted=True)
     assert (link["link_id"], requests.get(user.url + link["path"]).content) == (None, b"a")
     assert len(user.call("GET", "/api/links").json()["items"]) == 1_000
 

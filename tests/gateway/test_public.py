@@ -42,7 +42,7 @@ def test_only_current_files_of_a_public_folder_can_be_read(network, gateway, s3,
     old = network.command("file", "show", f"{bucket}/site/a")["file_info"]["chunks"][0]["chunk_id"]
     s3.put_object(Bucket=bucket, Key="site/a", Body=b"new", Tagging="secret=1")
     assert statuses(gateway, f"{bucket}/site/a") == [403, 401]
-    for prefix in (f"{bucket}/site", "/"):
+    for prefix in (f"{bucket}/site*", "/"):
         with pytest.raises(SystemExit, match="only a folder can be public"):
             publish(network, prefix)
     publish(network, f"{bucket}/site/")

@@ -196,7 +196,7 @@ pub struct CreateTokenRequest {
     /// Time until it expires, such as `90d`. Null or omitted: never.
     #[schema(value_type = Option<Span>)]
     pub valid_for: Option<String>,
-    /// Limits a `viewer` or a `client` to the files whose ids start with one of these.
+    /// Limits a `viewer` or a `client` to these folders or files. `photos*` covers all ids that start with `photos`.
     #[serde(default)]
     #[schema(value_type = Vec<FileId>, max_items = 100)]
     pub prefixes: Vec<String>,

@@ -17,6 +17,9 @@ pub struct CallerRecord {
     pub readable: Vec<String>,
     /// The same for storing and deleting.
     pub writable: Vec<String>,
+    /// Single files for which it has the same rights as for the folder of that name. They need not exist.
+    #[serde(default)]
+    pub named_files: Vec<String>,
     /// It may change nodes, policies and tokens.
     pub is_operator: bool,
     /// Seconds for which a deleted file can be restored, unless a policy sets another time.

@@ -199,8 +199,8 @@ def writes(network: Network, node: str, chunks: list[str]) -> Iterator[tuple[str
     version = network.ask("deleted-files?prefix=new")["items"][0]["version"]
     yield "POST", "deleted-files/restore", {"file_id": "new", "version": version}
     yield "POST", "uploads", {"uploads": [file | {"file_id": "upload", "file_size": 0, "chunks": []}]}
-    yield "POST", "policies", {"prefix": "new", "copies": 2}
-    yield "DELETE", "policies?prefix=new", None
+    yield "POST", "policies", {"prefix": "new*", "copies": 2}
+    yield "DELETE", "policies?prefix=new*", None
     for path in ["repair/pause", "repair/resume", "admin/database/cleanup"]:
         yield "POST", path, {}
 

@@ -66,6 +66,7 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
         ServiceError::Rejected { rejection, .. } | ServiceError::NoRoom { rejection, .. } => {
             rejected(rejection)
         }
+        ServiceError::NodesFull { .. } => NO_ROOM,
         ServiceError::TooManyOpenParts { .. } => failure(
             Code::ResourceExhausted,
             StatusCode::INSUFFICIENT_STORAGE,
@@ -135,7 +136,8 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
 /// Returns a fixed short text that tells apart errors with the same [`ErrorStatus::text`], where clients react differently.
 pub const fn error_cause(error: &ServiceError) -> Option<&'static str> {
     match error {
-        ServiceError::NoRoom {
+        ServiceError::NodesFull { .. }
+        | ServiceError::NoRoom {
             has_full_nodes: true, ..
         } => Some("nodes full"),
         ServiceError::NoRoom { .. }
@@ -146,6 +148,12 @@ pub const fn error_cause(error: &ServiceError) -> Option<&'static str> {
         _ => None,
     }
 }
+
+const NO_ROOM: ErrorStatus = domain_error(
+    Code::ResourceExhausted,
+    StatusCode::INSUFFICIENT_STORAGE,
+    "no node has room",
+);
 
 const fn rejected(rejection: &Rejection) -> ErrorStatus {
     match rejection {
@@ -172,11 +180,7 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
         Rejection::CannotCompose { .. } | Rejection::DuplicateChunk { .. } => {
             failure(Code::InvalidArgument, StatusCode::BAD_REQUEST, "invalid request")
         }
-        Rejection::NoRoom { .. } => domain_error(
-            Code::ResourceExhausted,
-            StatusCode::INSUFFICIENT_STORAGE,
-            "no node has room",
-        ),
+        Rejection::NoRoom { .. } => NO_ROOM,
         Rejection::PlacementStale { .. } => retryable(
             Code::Unavailable,
             StatusCode::SERVICE_UNAVAILABLE,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use zephyrfs_proto::rest::{RevokeCertificateRequest, Success};
+use zephyrfs_runtime::prefix;
 use zephyrfs_runtime::text;
 use zephyrfs_tls::{
     Authority, Grant, Issued, REPLICA, Request, Role, TlsError, read_certificates, write_whole,
@@ -90,7 +91,7 @@ enum NewCertificate {
         /// Role of the client; a renewal keeps the old one [default: client]
         #[arg(long, value_enum)]
         role: Option<Role>,
-        /// Limit a viewer or a client to the files whose ids start with this, such as photos/; can be repeated
+        /// Limit a viewer or a client to a folder or a file, such as photos; 'photos*' covers all ids that start with photos. Can be repeated
         #[arg(long = "prefix", value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
         prefixes: Vec<String>,
         /// In a renewal, drop the prefixes of the old certificate
@@ -224,11 +225,12 @@ fn create(dir: &Path, subject: NewCertificate, output: &mut Output<'_>) -> Resul
             options,
         } => {
             let prefixes = if all_files || !prefixes.is_empty() {
-                Some(prefixes)
+                let starts = prefix::to_starts(&prefixes);
+                Some(starts.map_err(|problem| CliError::Local(format!("--prefix {problem}")))?)
             } else {
                 None
             };
-            issue(dir, name, options, |old| client_role(old, role, prefixes))?
+            issue(dir, name, options, |old| client_role(old, role, prefixes, output))?
         }
     };
     let Issued { certificate, key } = issued.map_err(|error| CliError::Rejected(error.to_string()))?;
@@ -282,6 +284,7 @@ fn client_role(
     old: Option<&str>,
     role: Option<Role>,
     prefixes: Option<Vec<String>>,
+    output: &mut Output<'_>,
 ) -> Result<String, CliError> {
     let old = old.map_or(Ok(Role::Client.into()), |old| {
         Grant::parse(old).ok_or_else(|| other_kind(old))
@@ -297,6 +300,11 @@ fn client_role(
     };
     if !grant.prefixes.is_empty() && !grant.role.takes_prefixes() {
         return Err(CliError::Rejected(problem.to_owned()));
+    }
+    for start in prefix::unintended(&grant.prefixes) {
+        output.note(&display::escaped(&format!(
+            "like the old certificate, this one covers all ids that start with {start}; add --prefix to limit it to the folder"
+        )));
     }
     Ok(grant.to_string())
 }

@@ -8,6 +8,7 @@ use zephyrfs_proto::coordinator::{
     ChangePolicyResponse, FilePolicy, ListPoliciesResponse, PolicyEffect, SetPolicyRequest,
 };
 use zephyrfs_runtime::duration;
+use zephyrfs_runtime::prefix::Prefix;
 
 use crate::arguments::{ClientArgs, WriteArgs};
 use crate::exit::CliError;
@@ -69,7 +70,7 @@ pub(crate) enum PolicyAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct ChangeArgs {
-    /// File id prefix, such as photos/; / for all files
+    /// Folder or file, such as photos; / for all files; 'photos*' for all ids that start with photos
     #[arg(value_parser = prefix)]
     prefix: String,
     /// Change nothing, and show the bytes that would be copied, deleted or saved, and the files that would expire
@@ -145,12 +146,6 @@ impl PolicyAction {
                 public,
                 quota,
             } => {
-                if !prefix.is_empty() && !prefix.ends_with('/') {
-                    let prefix = display::escaped(&prefix);
-                    session.output.note(&format!(
-                        "the policy covers all ids that start with {prefix}, not only the folder {prefix}/"
-                    ));
-                }
                 let encryption = encryption.map(|rule| rule.replace(DEFAULT, ""));
                 let body = SetPolicyRequest {
                     prefix,
@@ -290,12 +285,9 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
             1.. => display::size(policy.quota),
             _ => display::EMPTY.to_owned(),
         };
+        let prefix = Prefix::of_policy(&policy.prefix, policy.includes_file).to_string();
         vec![
-            display::text(if policy.prefix.is_empty() {
-                "/"
-            } else {
-                &policy.prefix
-            }),
+            display::text(if prefix.is_empty() { "/" } else { &prefix }),
             count(policy.copies),
             display::duration_text(&policy.keep_deleted),
             quota,

@@ -37,7 +37,7 @@ pub(crate) enum TokenAction {
         /// Storage node that the token belongs to. Without it, a token with the role `node` admits one new node
         #[arg(long, value_name = "ID", value_parser = values::id)]
         node: Option<String>,
-        /// Limit a viewer or a client to the files whose ids start with this, such as photos/; can be repeated
+        /// Limit a viewer or a client to a folder or a file, such as photos; 'photos*' covers all ids that start with photos. Can be repeated
         #[arg(long = "prefix", value_name = "PREFIX", value_parser = NonEmptyStringValueParser::new())]
         prefixes: Vec<String>,
         /// Validity period [default: never]

@@ -40,7 +40,7 @@ pub use local::put::exclusions::Exclusions;
 pub use local::put::local_files::LocalFiles;
 pub use local::put::{PutOptions, StoredFiles};
 pub use put::options::StoreOptions;
-pub use report::{Change, Outcome, Report};
+pub use report::{Change, CopyCount, Outcome, Report};
 pub use rotation::RotateOptions;
 pub use stored_file::StoredFile;
 pub use transfer::files::Files;

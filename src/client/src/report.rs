@@ -48,6 +48,23 @@ pub struct Change {
     pub outcome: Outcome,
 }
 
+/// The copies of a chunk at the end of its upload. Repair adds the missing ones when nodes can take them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CopyCount {
+    /// Number of nodes that have the chunk.
+    pub made: usize,
+    /// Number of copies that its file should have.
+    pub wanted: usize,
+}
+
+impl CopyCount {
+    /// Returns true if copies are missing.
+    pub const fn is_short(self) -> bool {
+        self.made < self.wanted
+    }
+}
+
 /// Result of a call that changes many files. Folders appear only if they fail.
 #[derive(Debug, Default)]
 #[non_exhaustive]
@@ -62,6 +79,8 @@ pub struct Report {
     pub hashed: Vec<(PathBuf, String)>,
     /// Bytes that were sent to storage nodes.
     pub sent: u64,
+    /// The chunk with the fewest copies, preferably among those that lack some. `None` if no chunk was uploaded.
+    pub copies: Option<CopyCount>,
     /// A file has an id that looks like a hash, but is not that of its content; see [`crate::StoredFiles`].
     pub has_misleading_id: bool,
 }

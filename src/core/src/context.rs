@@ -131,6 +131,11 @@ impl Context {
         self.version >= Version::WITNESSES
     }
 
+    /// Returns true if policies record their [`Coverage`](crate::row::Coverage).
+    pub fn records_coverage(&self) -> bool {
+        self.version >= Version(17)
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

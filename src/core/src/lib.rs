@@ -26,6 +26,7 @@ pub mod model;
 pub mod next_version;
 pub mod node_backups;
 pub mod placement;
+pub mod protection;
 pub mod repair;
 pub mod retention;
 pub mod row;

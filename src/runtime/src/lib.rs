@@ -11,6 +11,7 @@ pub mod json_field;
 pub mod memory;
 pub mod networks;
 pub mod panics;
+pub mod prefix;
 mod random;
 pub mod settings;
 pub mod shared_syncs;

@@ -35,7 +35,7 @@ pub enum Role {
 pub struct Grant {
     /// The role.
     pub role: Role,
-    /// Starts of the ids of the files; empty for all files.
+    /// Starts of the ids of the files, as `zephyrfs_runtime::prefix` describes them; empty for all files.
     pub prefixes: Vec<String>,
 }
 

@@ -140,7 +140,7 @@ async fn fill(rest: &Rest) {
 
 /// Creates a policy with a file, versions of each kind, a link and an upload.
 async fn fill_below_policy(rest: &Rest) {
-    let policy = json!({"prefix": "kept-", "copies": 2, "keep_deleted": "30d", "expire_after": "36500d", "quota": 1_000_000});
+    let policy = json!({"prefix": "kept-*", "copies": 2, "keep_deleted": "30d", "expire_after": "36500d", "quota": 1_000_000});
     send(rest, "POST", "/policies", policy).await;
     until("the policy is applied", async || {
         (rest.get("/api/v1/policies").await.body["items"][0]["is_pending"] == false).then_some(())
@@ -182,7 +182,7 @@ async fn fill_with_shards(node: &TestNode) {
     let rest = node.rest();
     let chunk = blake3::hash(b"coded").to_string();
     let size = 1 << 20;
-    let policy = json!({"prefix": "shards-", "copies": 2, "data_shards": 2});
+    let policy = json!({"prefix": "shards-*", "copies": 2, "data_shards": 2});
     send(&rest, "POST", "/policies", policy).await;
     let chunks = json!([{"chunk_id": chunk, "hash": chunk, "size": size, "index": 0}]);
     let file = json!({"file_id": "shards-file", "file_name": "f", "file_size": size, "file_hash": chunk, "chunks": chunks});
@@ -211,7 +211,7 @@ async fn fill_for_permissions(rest: &Rest) {
         rest,
         "POST",
         "/tokens",
-        json!({"name": "limited", "role": "client", "prefixes": ["kept-"]}),
+        json!({"name": "limited", "role": "client", "prefixes": ["kept-*"]}),
     )
     .await;
     send(

@@ -95,7 +95,8 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 30] = [
+const ADDED_FIELDS: [&str; 31] = [
+    "includes_file",
     "data_shards",
     "uses_left",
     "public",
@@ -236,6 +237,8 @@ fn remove_added_fields(current: &mut Value, released: &Value) {
                 remove_added_fields(item, &released[position]);
             }
         }
+        // The raw prefix of a token is now listed with a star.
+        Value::String(text) if released == "kept-" && text == "kept-*" => *current = released.clone(),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }

@@ -36,10 +36,80 @@ async fn user_with_prefixes_learns_of_an_inherited_loss_but_cannot_set_policies(
         refused.code == Some(2) && refused.stderr.contains("403"),
         "{refused:?}"
     );
-    let moved = network.run(&alice, &arguments[..5]).await;
+    let unconfirmed = network.run(&alice, &arguments[..5]).await;
+    assert!(
+        unconfirmed.code == Some(2) && unconfirmed.stderr.contains("is 1h instead of 90d"),
+        "{unconfirmed:?}"
+    );
+    let confirmed = [&arguments[..5], &["--allow-weaker-policy"]].concat();
+    let moved = network.run(&alice, &confirmed).await;
     assert!(
         moved.code == Some(0) && moved.stderr.contains("is 1h instead of 90d"),
         "{moved:?}"
     );
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prefix_without_a_slash_covers_only_the_folder_or_the_file_of_that_name() {
+    let network = Network::start(2, &[]).await;
+    let ids = ["ana/diary", "anabel/diary", "dump", "dump.old"];
+    for id in ids {
+        network.put("operator", id, "content").await;
+    }
+    let token = network.token("ana", "client", &["ana", "dump"]).await;
+    let raw_token = network.token("all", "client", &["ana*", "dump*"]).await;
+    let directory = network.path_of("");
+    let issuing = [
+        "cert",
+        "client",
+        "ana",
+        "--prefix=ana",
+        "--prefix=dump",
+        "--dir",
+        &directory,
+    ];
+    let issued = network.run("operator", &issuing).await;
+    assert_eq!(issued.code, Some(0), "{issued:?}");
+
+    let own = ["ana/diary", "dump"];
+    for (user, visible) in [
+        (token.as_str(), &own[..]),
+        ("ana", &own),
+        (raw_token.as_str(), &ids),
+    ] {
+        for id in ids {
+            assert_eq!(
+                network.read(user, id).await.is_ok(),
+                visible.contains(&id),
+                "{id}"
+            );
+        }
+        let mut listed = Vec::new();
+        let mut page_token = String::new();
+        loop {
+            let (_, page) = network
+                .get(user, &format!("/files?limit=1&page_token={page_token}"))
+                .await;
+            let files = page["items"].as_array().unwrap();
+            listed.extend(files.iter().map(|file| file["file_id"].clone()));
+            let Some(next) = page["next_page_token"].as_str() else {
+                break;
+            };
+            page_token = next.to_owned();
+        }
+        assert_eq!(listed, visible);
+    }
+    network.put(&token, "dump", "newer").await;
+    let restored = network.run(&token, &["file", "restore", "dump"]).await;
+    assert_eq!(restored.code, Some(0), "{restored:?}");
+
+    for (prefix, files) in [("ana", 1), ("dump", 1), ("an*", 2)] {
+        let change = serde_json::json!({"prefix": prefix, "quota": 1_000});
+        let (_, changed) = network.send("operator", "POST", "/policies", &change).await;
+        assert_eq!(changed["policy"]["files"], files, "{changed}");
+        let removed = network.run("operator", &["policy", "remove", prefix]).await;
+        assert_eq!(removed.code, Some(0), "{removed:?}");
+    }
     network.end().await;
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 use zephyrfs_client::{Client, ClientFiles, Files, NodeClient, PutOptions, RotateOptions, read_key};
-use zephyrfs_tests::{TestGateway, binary};
+use zephyrfs_tests::{TestGateway, TestStore, binary, until_ok};
 
 use super::{StorageNetwork, random};
 
@@ -70,7 +70,7 @@ async fn move_names_lost_policies_or_takes_them_along() {
     network.create_all(&["d/a", "d/raw/b"]);
     for command in [
         "file put @d --to home/ --encryption-key @key",
-        "file put @d/a --id home/d/plain",
+        "file put @d/a --id home/d/plain --allow-unencrypted",
         "file put @d/a --id used/a",
         "policy set home/ --keep-deleted 365d",
         "policy set home/d/ --encryption required --quota 1MB",
@@ -89,7 +89,14 @@ async fn move_names_lost_policies_or_takes_them_along() {
         "--with-policies",
     ];
     network
-        .assert_says("file move -r home/d scratch/ --dry-run", 0, &losses)
+        .assert_says("file move -r home/d scratch/", 2, &losses)
+        .await;
+    network
+        .assert_says(
+            "file move -r home/d scratch/ --dry-run --allow-weaker-policy",
+            0,
+            &losses,
+        )
         .await;
     network
         .assert_says("file copy home/d/a copy", 0, &losses[..2])
@@ -120,7 +127,9 @@ async fn move_names_lost_policies_or_takes_them_along() {
     }
 
     // A file in the way interrupts the move.
-    network.ask("file put @d/a --id scratch/d/c").await;
+    network
+        .ask("file put @d/a --id scratch/d/c --allow-unencrypted")
+        .await;
     network
         .assert_says(command, 2, &["set the policy of scratch/d/:", "exists"])
         .await;
@@ -183,7 +192,7 @@ async fn mirror_without_its_key_keeps_the_encrypted_files() {
     for paths in ["@d", "@d/tuesday --to d/", "@d/tuesday --id d/x", "@sub --to d/"] {
         let command = format!("file put {paths} --dry-run");
         network
-            .assert_says(&command, 0, &["not encrypted, unlike d/monday"])
+            .assert_says(&command, 2, &["not encrypted, unlike d/monday"])
             .await;
         network
             .assert_silent(&format!("{command} --allow-unencrypted"))
@@ -255,7 +264,10 @@ async fn answers_about_one_name_do_not_mislead_about_others() {
         .ask("file put @text --id dumps/jan/a --encryption-key @old")
         .await;
     network
-        .assert_says("file put @text --id dumps/feb/a", 0, &["unlike dumps/jan/a"])
+        .assert_says("file put @text --id dumps/feb/a", 2, &["unlike dumps/jan/a"])
+        .await;
+    network
+        .ask("file put @text --id dumps/feb/a --allow-unencrypted")
         .await;
     let keys = network
         .try_command("key files dumps/feb --encryption-key @old -o table")
@@ -268,12 +280,17 @@ async fn answers_about_one_name_do_not_mislead_about_others() {
     network.ask("policy set dumps/ --keep-deleted 1d").await;
     network
         .assert_says(
-            "file move dumps/feb/a log --with-policies",
+            "file move dumps/feb/a log* --with-policies",
             2,
             &["every id that begins"],
         )
         .await;
     assert_eq!(network.ids().await, ["dumps/feb/a", "dumps/jan/a"]);
+    network.ask("file move dumps/feb/a log --with-policies").await;
+    assert_eq!(
+        network.settings_of("log/").await,
+        network.settings_of("dumps/").await
+    );
     network.end().await;
 }
 
@@ -292,7 +309,7 @@ async fn rotation_gives_current_files_the_new_key_and_keeps_their_details() {
     for command in [
         &format!("{put} @old"),
         "file put @source --id d/named --encryption-key @old",
-        "file put @source --id d/plain",
+        "file put @source --id d/plain --allow-unencrypted",
         "file put @source --id d2/lost --encryption-key @lost",
         "file put @source --encryption-key @old",
         "policy set d/ --keep-deleted 1d --quota 1",
@@ -423,5 +440,110 @@ async fn rotation_keeps_the_etag_that_a_gateway_has_stored() {
     assert_eq!(after.headers()["etag"], before);
     assert_eq!(after.text().await.unwrap(), "content");
     gateway.stop().await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn coordinator_refuses_a_move_into_a_public_folder_unless_it_is_allowed() {
+    let network = StorageNetwork::start(2).await;
+    network.create_all(&["diary"]);
+    network.ask("file put @diary --id diary").await;
+    network.ask("policy set site --public on").await;
+    network
+        .assert_says("file move diary site/", 2, &["public access is on"])
+        .await;
+
+    let mut request =
+        json!({"file_id": "site/diary", "sources": [{"file_id": "diary"}], "remove_sources": true});
+    let refused = network.rest().post("/api/v1/compositions", &request).await;
+    assert_eq!(refused.status, 409, "{}", refused.body);
+    assert_eq!(network.ids().await, ["diary"]);
+    request["allow_weaker_policy"] = json!(true);
+    network.rest().post("/api/v1/compositions", &request).await;
+    assert_eq!(network.ids().await, ["site/diary"]);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unattended_mirror_deletes_no_emptied_subfolder_and_no_majority_unconfirmed() {
+    let network = StorageNetwork::start(2).await;
+    network.create_all(&["d/disk/a", "d/disk/deep/b", "d/old", "d/x", "d/y"]);
+    network.ask("file put @d --delete").await;
+    fs::remove_dir_all(network.path("d/disk")).unwrap();
+    fs::create_dir(network.path("d/disk")).unwrap();
+    fs::rename(network.path("d/old"), network.path("d/new")).unwrap();
+    let advice = ["d/disk/ is empty", "--max-delete 3"];
+    network
+        .assert_says("file put @d --delete --max-delete 2", 2, &advice)
+        .await;
+    network
+        .assert_says("file put @d --delete", 2, &["--max-delete 2"])
+        .await;
+    assert_eq!(
+        network.ids().await,
+        ["d/disk/a", "d/disk/deep/b", "d/new", "d/x", "d/y"]
+    );
+    network.ask("file put @d --delete --max-delete 2").await;
+    assert_eq!(network.ids().await, ["d/new", "d/x", "d/y"]);
+
+    for name in ["d/x", "d/y"] {
+        fs::remove_file(network.path(name)).unwrap();
+    }
+    network
+        .assert_says("file put @d --delete", 2, &["not confirmed", "--max-delete 2"])
+        .await;
+    assert_eq!(network.ids().await.len(), 3);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_input_replaces_no_content_unless_it_is_allowed() {
+    let network = StorageNetwork::start(2).await;
+    network.ask("file put --id dump --run -- true").await;
+    network.ask("file put --id dump --run -- echo rows").await;
+    network
+        .assert_says("file put --id dump --run -- true", 2, &["--allow-empty"])
+        .await;
+    assert_eq!(network.get("dump").await, b"rows\n");
+    assert_eq!(
+        network
+            .ask("file put --id dump --allow-empty --run -- true")
+            .await["replaced"],
+        1
+    );
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upload_goes_on_with_too_few_nodes_but_not_with_full_ones() {
+    let mut network = StorageNetwork::start(2).await;
+    network.create("first", 5_000);
+    network.create("second", 5_000);
+    let stored = network.ask("file put @first --id first").await;
+    assert_eq!([&stored["copies"], &stored["wanted_copies"]], [2, 3]);
+    let shown = network.try_command("file put @first --id again -o table").await;
+    assert!(shown.stdout.contains("only 2 of 3 copies"), "{shown:?}");
+
+    let small = TestStore::start(&network.urls(), &["--capacity", "1KiB"]).await;
+    network.stores.push(small);
+    until_ok("the full node stops uploads", async || {
+        network.create("probe", 5_000);
+        let ended = network.try_command("file put @probe --id probe").await;
+        let is_refused = ended.code == Some(2) && ended.stderr.contains("room for only 2");
+        is_refused.then_some(()).ok_or(format!("{ended:?}"))
+    })
+    .await;
+    let registration = json!({"file_id": "old", "file_name": "old", "file_size": 5_000, "file_hash": "h",
+        "chunks": [{"chunk_id": "c", "hash": "h", "size": 5_000, "index": 0}]});
+    assert_eq!(
+        network
+            .rest()
+            .post("/api/v1/files/register", &registration)
+            .await
+            .status,
+        201
+    );
+    network.ask("policy set second --copies 2").await;
+    assert_eq!(network.ask("file put @second --id second").await["copies"], 2);
     network.end().await;
 }

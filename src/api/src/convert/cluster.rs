@@ -127,7 +127,7 @@ fields!(token: TokenDetails => {
     node_id: token.row.node,
     created_at: token.row.created_at,
     expires_at: token.row.expires_at,
-    prefixes: token.row.prefixes,
+    prefixes: zephyrfs_runtime::prefix::from_starts(&token.row.prefixes),
 } for TokenRecord);
 
 #[cfg(test)]

@@ -82,7 +82,7 @@ fields!(effect: PolicyEffect => {
 } for wire::PolicyEffect);
 
 fields!(policy: PolicyDetails => {
-    prefix, is_pending,
+    prefix, includes_file, is_pending,
     copies: policy.settings.copies,
     data_shards: policy.settings.data_shards.map(u32::from),
     keep_deleted: policy.settings.keep_deleted.map(to_text),

@@ -64,6 +64,7 @@ impl Convert<FileResults<BegunUpload>> for wire::BeginUploadsResponse {
                     refusal: None,
                     upload_id: value.upload_id,
                     copies: value.copies,
+                    wanted_copies: value.wanted_copies,
                     chunks: value
                         .chunks
                         .into_iter()

@@ -27,6 +27,9 @@ pub(crate) struct CopyArgs {
     /// First give the target the policies of the source, including the protection that it inherits; for operators
     #[arg(long)]
     with_policies: bool,
+    /// Move files even if that makes them public, or the target's policies protect them less
+    #[arg(long)]
+    allow_weaker_policy: bool,
     /// Change nothing, and show what would happen
     #[arg(long)]
     dry_run: bool,
@@ -38,6 +41,7 @@ pub(super) async fn run(args: CopyArgs, moves: bool, session: &mut Session<'_>) 
     options.recursive = args.recursive;
     options.overwrite = args.overwrite;
     options.with_policies = args.with_policies;
+    options.allow_weaker_policy = args.allow_weaker_policy;
     options.dry_run = args.dry_run;
     let mut target = args.target.clone();
     // An id that is stored with a leading slash can keep one.

@@ -110,6 +110,9 @@ pub(crate) struct RestoreArgs {
     /// With --at, also delete the files that did not exist then
     #[arg(long, requires = "at", conflicts_with_all = ["version", "within"])]
     delete: bool,
+    /// Do not ask before most of a folder is deleted
+    #[arg(long)]
+    yes: bool,
     /// In a folder, also replace existing files
     #[arg(long)]
     overwrite: bool,
@@ -235,7 +238,9 @@ async fn restore(args: RestoreArgs, session: &mut Session<'_>) -> Result<(), Cli
     options.dry_run = args.dry_run;
     let mut report = session
         .catalogue()?
-        .with_confirmation(transfer::confirm_deletion)
+        .with_confirmation(move |folder, doomed, stored| {
+            args.yes || transfer::confirm_deletion(folder, doomed, stored)
+        })
         .restore(id, &options)
         .await?;
     if report.with(Outcome::Skipped).next().is_some() {

@@ -84,6 +84,11 @@ struct Summary<'r> {
     files: usize,
     size: u64,
     sent: u64,
+    /// The fewest copies of a chunk that was uploaded, and the number that it should have.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    copies: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wanted_copies: Option<usize>,
     #[serde(flatten)]
     counts: BTreeMap<&'static str, usize>,
     failed: usize,
@@ -137,6 +142,8 @@ pub(super) fn print(
         files,
         size,
         sent: report.sent,
+        copies: report.copies.map(|count| count.made),
+        wanted_copies: report.copies.map(|count| count.wanted),
         counts: OUTCOMES
             .into_iter()
             .map(|(outcome, name)| (name, report.with(outcome).count()))
@@ -204,6 +211,16 @@ fn render(summary: &Summary<'_>, wording: Wording, report: &Report) -> String {
     );
     if wording.done == PUT.done && !summary.dry_run {
         let _ = write!(text, "; {} were sent", size(summary.sent));
+    }
+    if let Some(count) = report
+        .copies
+        .filter(|count| count.is_short() && summary.files > 0)
+    {
+        let _ = write!(
+            text,
+            "\nMade only {} of {} copies. Repair adds the rest when enough nodes are in service.",
+            count.made, count.wanted
+        );
     }
     text + "\n"
 }

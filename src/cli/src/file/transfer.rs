@@ -1,6 +1,6 @@
 //! `coordinator file put` and `file get`.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use bytesize::ByteSize;
@@ -17,7 +17,7 @@ use super::{exclude_file, report};
 use crate::exit::CliError;
 use crate::key::KeyArgs;
 use crate::session::Session;
-use crate::{display, values};
+use crate::{display, question, values};
 
 /// Path that stands for the standard input or output.
 pub(super) const STANDARD: &str = "-";
@@ -49,7 +49,7 @@ pub(crate) struct PutArgs {
     /// Mirror folders: delete stored files that are not in them. Never deletes excluded files, and deletes nothing after a failure
     #[arg(long)]
     delete: bool,
-    /// Change nothing if the mirror would delete more files than this [default: ask on a terminal before deleting most of a folder]
+    /// Confirm up to this many deletions, and change nothing if there are more [default: keep the files of subfolders that have become empty, and delete most of a folder only after asking on a terminal]
     #[arg(long, value_name = "N", requires = "delete")]
     max_delete: Option<usize>,
     /// Have the nodes read their copies of unchanged files, even in a folder that is healthy
@@ -57,7 +57,10 @@ pub(crate) struct PutArgs {
     verify: bool,
     #[command(flatten)]
     keys: KeyArgs,
-    /// Without a key, also replace encrypted files
+    /// Let empty standard input, or empty output of --run, replace a file that has content
+    #[arg(long)]
+    allow_empty: bool,
+    /// Without a key, also replace encrypted files, or store plain ones beside them
     #[arg(long)]
     allow_unencrypted: bool,
     /// Media type to store with each file, such as image/png
@@ -136,6 +139,7 @@ impl PutArgs {
         options.dry_run = self.dry_run;
         options.keep_encrypted = !self.allow_unencrypted;
         options.max_delete = self.max_delete;
+        options.allow_empty = self.allow_empty;
         options.verify = self.verify;
         options.content_type.clone_from(&self.content_type);
         options.metadata = self.metadata.iter().cloned().collect();
@@ -347,19 +351,12 @@ fn note_unused(exclusions: &Exclusions, session: &mut Session<'_>) {
     }
 }
 
-/// Asks on a terminal. Scripts go ahead, unless they set a limit.
+/// Asks before most of a folder is deleted.
 pub(super) fn confirm_deletion(folder: &str, doomed: usize, stored: usize) -> bool {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
-        return true;
-    }
-    let mut answer = String::new();
-    let asked = write!(
-        io::stderr(),
-        "Delete {doomed} of the {stored} stored files in {}? [y/N] ",
-        display::escaped(folder)
-    );
-    asked.and_then(|()| io::stdin().read_line(&mut answer)).is_ok()
-        && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
+    let folder = display::escaped(folder);
+    question::confirm(&format!(
+        "Delete {doomed} of the {stored} stored files in {folder}?"
+    ))
 }
 
 /// Finds the local files, and gives them their ids.

@@ -29,6 +29,8 @@ pub struct CopyOptions {
     /// First give the target the source's policies, and the protection that it inherits. This needs an operator. The source keeps
     /// its policies, because they govern its history.
     pub with_policies: bool,
+    /// Move files even if that makes them public, or their new policies protect them less.
+    pub allow_weaker_policy: bool,
 }
 
 /// One call.
@@ -64,7 +66,7 @@ impl Files {
     /// Like [`Self::copy`], but each source disappears as its target appears. The history of the old id keeps the content.
     ///
     /// # Errors
-    /// As [`Self::copy`].
+    /// As [`Self::copy`]; also `Refused` if files would become public or lose protection, unless the options permit that.
     pub async fn rename(
         &self,
         source: &str,
@@ -185,6 +187,19 @@ impl Copying<'_> {
             notices = self.set_policies(&mut policies, entries, &ids).await?;
         }
         let changes = policies.changes(&ids);
+        let losses = changes.iter().filter(|change| change.is_loss());
+        let losses: Vec<String> = losses.map(ToString::to_string).collect();
+        if self.moves
+            && !losses.is_empty()
+            && !self.options.allow_weaker_policy
+            && !self.options.with_policies
+        {
+            return Err(ClientError::Refused(format!(
+                "the files would be less protected, so nothing was moved. {}. An operator can take the policies along with \
+                 --with-policies; add --allow-weaker-policy if the change is intended",
+                losses.join(". ")
+            )));
+        }
         notices.extend(changes.iter().map(ToString::to_string));
         if !changes.is_empty() && !self.options.with_policies {
             let advice = "policies stay with their prefix; an operator can take them along with --with-policies, \
@@ -215,6 +230,7 @@ impl Copying<'_> {
                 .iter()
                 .find_map(|id| folder_like(&self.new_id(id), &policy.prefix))
             {
+                policy.written.clone_from(&prefix);
                 policy.prefix = prefix;
             }
         }
@@ -231,8 +247,8 @@ impl Copying<'_> {
             let prefix = &policy.prefix;
             let reason = if prefix.is_empty() {
                 "cover all files"
-            } else if !self.is_folder {
-                "cover every id that begins with this file's id"
+            } else if policy.is_ambiguous {
+                "cover every id that begins with this name"
             } else if policy.weakens_target
                 && (api.entries(prefix).has_items().await? || api.deleted_files(prefix).has_items().await?)
             {
@@ -320,6 +336,7 @@ impl Copying<'_> {
             target,
             moves: self.moves,
             may_replace,
+            allows_weaker_policy: self.options.allow_weaker_policy,
         };
         if self.options.dry_run {
             return self

@@ -115,9 +115,10 @@ impl Transfer {
     ) -> Result<(), ClientError> {
         let doomed = count_files(doomed);
         if doomed > stored / 2 && !(self.files.confirm)(folder, doomed, stored) {
-            return Err(ClientError::Refused(
-                "the deletion was not confirmed, so nothing was changed".to_owned(),
-            ));
+            return Err(ClientError::Refused(format!(
+                "the deletion of {doomed} of the {stored} stored files in {folder} was not confirmed, so nothing was changed; \
+                 to confirm it without a terminal, add --max-delete {doomed} to a mirror, or --yes to a restore"
+            )));
         }
         Ok(())
     }

@@ -17,12 +17,15 @@ pub struct StoreOptions {
     pub mirror: bool,
     /// Change nothing, and report what would happen.
     pub dry_run: bool,
-    /// Refuse a mirror that would delete more files and links than this.
+    /// Refuse a mirror that would delete more files and links than this. Up to this number, it needs no confirmation, and also
+    /// deletes the files of local subfolders that have become empty.
     pub max_delete: Option<usize>,
+    /// Let an empty [stream](crate::Files::put_stream) replace a file that has content.
+    pub allow_empty: bool,
     /// Let the nodes read their copies of unchanged files in a folder, even if the coordinator lists them as healthy.
     pub verify: bool,
-    /// Without a key, change nothing if an encrypted file would be replaced, or if a mirror would exchange it for plain ones.
-    /// Also report a notice if new files join encrypted ones whose key is missing.
+    /// Without a key, change nothing if an encrypted file would be replaced, or if plain files would join or succeed it.
+    /// With a key, report a notice if new files join some that have another one.
     pub keep_encrypted: bool,
     /// Change nothing if a single file would get the name of a stored folder, even if its id is [literal](crate::LocalFiles::with_literal_id).
     pub refuse_name_of_folder: bool,

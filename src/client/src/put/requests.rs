@@ -63,6 +63,7 @@ pub(crate) fn plans_of(response: BeginUploadsResponse) -> Vec<Result<Plan, Refus
         None => Ok(Plan {
             upload_id: result.upload_id,
             copies: (result.copies as usize).max(1),
+            wanted_copies: result.wanted_copies as usize,
             chunks: result.chunks,
             addresses: Arc::clone(&addresses),
         }),

@@ -21,6 +21,7 @@ use zephyrfs_tls::ChunkOperation;
 use super::content::HashedFile;
 use super::retry::{MayImprove, needs_other_nodes};
 use super::writer::Writer;
+use crate::report::CopyCount;
 use crate::transfer::backoff::Backoff;
 use crate::transfer::speeds::uplink::LARGE_CHUNK;
 use crate::transfer::suspects::{NodeFailure, Suspects};
@@ -41,6 +42,8 @@ pub(crate) struct Plan {
     pub(crate) upload_id: String,
     /// Number of nodes that must have each chunk.
     pub(crate) copies: usize,
+    /// Number of copies that the file should have; 0 if the coordinator does not say it.
+    pub(crate) wanted_copies: usize,
     /// In the order of the file's chunks.
     pub(crate) chunks: Vec<ChunkTargets>,
     /// By the id of the node.
@@ -221,6 +224,7 @@ impl<'r> Round<'r> {
             fewest_copies = fewest_copies.min(sent.copies);
             if sent.copies >= self.plan.copies {
                 lacking.remove(&position);
+                self.record_copies(position, sent.copies);
                 self.writer.transfer.advance(self.file.chunks[position].size);
             } else {
                 is_short.store(true, Ordering::Relaxed);
@@ -248,6 +252,19 @@ impl<'r> Round<'r> {
             fewest_copies,
             may_improve,
         })
+    }
+
+    fn record_copies(&self, position: usize, made: usize) {
+        // A node that has the chunk already counts even if this client has not reached it.
+        let stored = self
+            .plan
+            .chunks
+            .get(position)
+            .map_or(0, |targets| targets.stored.len());
+        self.writer.record_copies(CopyCount {
+            made: made.max(stored),
+            wanted: self.plan.wanted_copies.max(self.plan.copies),
+        });
     }
 
     /// Brings one chunk to its nodes.

@@ -1,7 +1,8 @@
 //! The state that all uploads of one call share, and what the cluster allows them.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use zephyrfs_api_client::{ClientError, IdempotencyKey};
 use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_proto::coordinator::UploadLimits;
@@ -10,6 +11,7 @@ use super::options::StoreOptions;
 use crate::content::MAX_CHUNK;
 use crate::content::boundaries::CONTENT_DEFINED_SIZES;
 use crate::content::keys::content_size;
+use crate::report::{CopyCount, Report};
 use crate::transfer::Transfer;
 use crate::transfer::files::Files;
 
@@ -17,11 +19,13 @@ use crate::transfer::files::Files;
 pub(crate) struct Writer {
     pub(crate) transfer: Transfer,
     pub(crate) options: StoreOptions,
-    /// The user gets a notice if the folder's files need a key that this writer lacks.
+    /// A plain upload is refused, and an encrypted one gets a notice, if the folder's files need a key that this writer lacks.
     pub(crate) compares_keys: bool,
     pub(crate) limits: UploadLimits,
     /// Bytes that storage nodes have accepted.
     pub(crate) sent: AtomicU64,
+    /// See [`Report::copies`].
+    copies: Mutex<Option<CopyCount>>,
 }
 
 impl Writer {
@@ -83,7 +87,20 @@ impl Writer {
             compares_keys,
             limits,
             sent: AtomicU64::new(0),
+            copies: Mutex::default(),
         }
+    }
+
+    pub(crate) fn record_copies(&self, count: CopyCount) {
+        let mut worst = self.copies.lock();
+        let both = worst.iter().copied().chain([count]);
+        *worst = both.min_by_key(|count| (!count.is_short(), count.made));
+    }
+
+    /// Adds the bytes and the copies of the uploads to their report.
+    pub(crate) fn sum_up(&self, report: &mut Report) {
+        report.sent = self.sent.load(Ordering::Relaxed);
+        report.copies = *self.copies.lock();
     }
 
     /// Returns the key with which new content is encrypted.

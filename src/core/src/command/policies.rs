@@ -9,7 +9,7 @@ use crate::id::{FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::retention::{Retention, forget};
-use crate::row::{Policies, PolicyRow, PolicySettings, Publicity};
+use crate::row::{Coverage, Policies, PolicyRow, PolicySettings, Publicity};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
@@ -42,6 +42,9 @@ pub struct ChangePolicy {
     /// See [`PolicySettings::data_shards`].
     #[serde(default, rename = "data_shards@16")]
     pub data_shards: Option<Option<u8>>,
+    /// The way in which the prefix was written. Only a new policy gains the file of its name.
+    #[serde(default, rename = "coverage@17")]
+    pub coverage: Coverage,
 }
 
 impl ChangePolicy {
@@ -91,6 +94,14 @@ impl ChangePolicy {
         }
         if context.ignores_unicode_forms() && !row.ignores_form && policies.may_ignore_form(&self.prefix) {
             (row.ignores_form, row.pending) = (true, Some(id));
+        }
+        match self.coverage {
+            Coverage::Name if known.is_none_or(PolicyRow::is_removed) => {
+                row.coverage = Coverage::Name;
+                row.pending = Some(id);
+            }
+            Coverage::Raw => row.coverage = Coverage::Raw,
+            Coverage::Name | Coverage::Start => {}
         }
         let mut after = view.clone();
         after.policies.0.insert(self.prefix.clone(), row);

@@ -44,6 +44,8 @@ pub struct Facts<'a> {
     pub later_nodes: &'a [NodeId],
     /// Reason why an external database takes no writes.
     pub database_problem: Option<&'a str>,
+    /// Descriptions of the tokens and policies whose prefix was written without a star, but covers a neighbour.
+    pub wide_prefixes: &'a [String],
     /// The replicas have different rows, and no majority agrees.
     pub replicas_differ: bool,
     /// Descriptions of the certificates that this replica has found to expire soon.

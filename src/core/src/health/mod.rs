@@ -96,6 +96,11 @@ fn cluster_problems(facts: &Facts<'_>) -> Vec<Problem> {
     if facts.cluster.is_some_and(|cluster| cluster.repair.is_paused) {
         problems.push(Problem::single(ProblemKind::RepairPaused, Details::None));
     }
+    problems.push(Problem {
+        kind: ProblemKind::WidePrefixes,
+        count: facts.wide_prefixes.len() as u64,
+        details: Details::Prefixes(facts.wide_prefixes.to_vec()),
+    });
     if facts.replicas_differ {
         problems.push(Problem::single(ProblemKind::ReplicasDiffer, Details::None));
     }

@@ -83,6 +83,7 @@ problem_kinds! {
     SpaceLow, "space_low", Warning;
     DrainsBlocked, "drains_blocked", Warning;
     CertificatesExpire, "certificates_expire", Warning;
+    WidePrefixes, "wide_prefixes", Warning;
     NodeCaDiffers, "node_ca_differs", Warning;
     NodesBehind, "nodes_behind", Warning;
     RecoveryKeysDiffer, "recovery_keys_differ", Warning;
@@ -160,6 +161,8 @@ pub enum Details {
     Links(Vec<BrokenLink>),
     /// The expiring certificates.
     Certificates(Vec<ExpiringCertificate>),
+    /// Descriptions of the affected tokens and policies.
+    Prefixes(Vec<String>),
     /// The reason why the database takes no writes.
     Database(String),
     /// The space for new files.

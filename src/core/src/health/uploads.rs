@@ -7,7 +7,7 @@ use crate::NodeMap;
 use crate::command::PromoteFile;
 use crate::copies::{NodeLiveness, NodeLookup as _};
 use crate::id::NodeId;
-use crate::placement::{Exclusion, Purpose, Room};
+use crate::placement::{Exclusion, Purpose, Room, lacks_room};
 use crate::units::ByteSize;
 
 /// Can new files be stored?
@@ -70,16 +70,16 @@ pub enum Space {
         /// Copies that a commit needs.
         needed: usize,
     },
-    /// Too few of the nodes in service have space to commit an upload.
+    /// Too few of the nodes in service have space for an upload.
     TooFewWithSpace {
         /// Nodes with space.
         targets: usize,
-        /// Copies that a commit needs.
+        /// Nodes with space that an upload needs.
         needed: usize,
     },
     /// An upload needs nodes that cannot read from each other. Clients may still reach them.
     Disputed,
-    /// Only some of the copies fit.
+    /// Only some of the copies fit, and new files go on without the others.
     SomeCopies {
         /// Nodes with space.
         targets: usize,
@@ -261,8 +261,15 @@ impl<'a> Targets<'a> {
             is_low,
         } = room;
         let copies = wanted.min(nodes);
+        let is_eligible = |id: &NodeId| self.is_eligible(id);
         if targets < needed && nodes <= targets {
             Space::TooFewInService { nodes, needed }
+        } else if self.has_uploads && lacks_room(&self.facts.nodes.candidates, &is_eligible, targets, wanted)
+        {
+            Space::TooFewWithSpace {
+                targets,
+                needed: wanted,
+            }
         } else if targets < needed {
             Space::TooFewWithSpace { targets, needed }
         } else if self.undisputed < needed {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::domain::LEVELS;
 use super::topology::Leaf;
-use super::{Candidate, PlacementPolicy, PlanNodes, Purpose, Topology};
+use super::{Candidate, Exclusion, PlacementPolicy, PlanNodes, Purpose, Topology};
 use crate::id::NodeId;
 use crate::units::ByteSize;
 
@@ -71,6 +71,23 @@ impl Topology {
             is_low: !leaves.is_empty() && bytes <= capacity(|leaf| leaf.space_if_empty) / LOW_SHARE,
         }
     }
+}
+
+/// Returns true if an upload is refused because only `targets` nodes have room for a chunk.
+///
+/// Repair completes the copies when a missing node returns, but a full node stays full. So an upload goes on with fewer copies only
+/// if the nodes would be too few anyway. One whose disk has failed counts as missing.
+pub fn lacks_room(
+    nodes: &[Candidate],
+    is_eligible: &dyn Fn(&NodeId) -> bool,
+    targets: usize,
+    wanted: usize,
+) -> bool {
+    let is_working = |node: &&Candidate| {
+        let exclusion = node.exclusion(ByteSize::new(1), Purpose::New);
+        is_eligible(&node.id) && matches!(exclusion, None | Some(Exclusion::TooFull { .. }))
+    };
+    targets < wanted && nodes.iter().filter(is_working).count() >= wanted
 }
 
 /// Returns the size of the new data that fits if each chunk gets `copies` copies, or one on each node if there are fewer.

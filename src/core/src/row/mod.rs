@@ -57,7 +57,7 @@ pub use metadata::Metadata;
 pub use named::{CertificateWarningRow, NamedRow, RecoveryRow};
 pub use node::{DesiredState, NodeRow, ObservedState};
 pub use packed_chunk::{PackedChunk, PackedCopy};
-pub use policy::{AppliedPolicies, Policies, PolicyRow, PolicySettings, Publicity, Reprieve};
+pub use policy::{AppliedPolicies, Coverage, Policies, PolicyRow, PolicySettings, Publicity, Reprieve};
 pub use reach::{Cause, Complaint, Reach, Sighting};
 pub use release::ReleaseRow;
 pub use request::{Fingerprint, RequestRow};

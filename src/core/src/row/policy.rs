@@ -39,8 +39,8 @@ pub struct PolicySettings {
     pub data_shards: Option<u8>,
 }
 
-/// The files that everybody may read.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The files that everybody may read, from the fewest to the most.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename = "Publicity@16")]
 pub enum Publicity {
     /// None.
@@ -111,6 +111,21 @@ pub struct PolicyRow {
     /// It covers the ids that look like its prefix, whichever Unicode form their accents have.
     #[serde(default, rename = "ignores_form@17")]
     pub ignores_form: bool,
+    /// The way in which its prefix was written.
+    #[serde(default, rename = "coverage@17")]
+    pub coverage: Coverage,
+}
+
+/// The ids that a policy covers. Each policy covers those that start with its prefix.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Coverage {
+    /// Only those. If the prefix does not end with a slash, its author may still have meant a folder.
+    #[default]
+    Start,
+    /// Only those, and an operator has asked for a prefix that is no folder.
+    Raw,
+    /// The prefix is a folder, and the file with that folder's name is covered too.
+    Name,
 }
 
 /// What existed before a lifetime was shortened keeps the old one for a while, so that the change can be taken back.
@@ -165,6 +180,7 @@ impl PolicyRow {
             forgotten_until: Timestamp::EPOCH,
             version_reprieve: None,
             file_reprieve: None,
+            coverage: Coverage::Start,
             ignores_form: false,
         }
     }
@@ -184,7 +200,15 @@ impl PolicyRow {
     }
 
     fn covers_bytes(&self, prefix: &str, id: &str) -> bool {
-        id.starts_with(prefix) || self.ignores_slash && without_slash(id).starts_with(without_slash(prefix))
+        let matches = |prefix: &str, id: &str| id.starts_with(prefix) || self.file_name(prefix) == Some(id);
+        matches(prefix, id) || self.ignores_slash && matches(without_slash(prefix), without_slash(id))
+    }
+
+    /// Returns the id of the file that the policy with this prefix covers besides its folder.
+    fn file_name<'p>(&self, prefix: &'p str) -> Option<&'p str> {
+        prefix
+            .strip_suffix('/')
+            .filter(|_| self.coverage == Coverage::Name)
     }
 
     /// Returns true if an operator has removed the policy.
@@ -204,9 +228,10 @@ impl Policies {
         let mut covering = BTreeMap::new();
         for file in &reads.file_policies {
             let (id, bare) = (file.parts().0, without_slash(file.parts().0));
-            for spelling in [bare, &format!("/{bare}")] {
+            // The slash at the end finds the policy that has the file's name.
+            for spelling in [format!("{bare}/"), format!("/{bare}/")] {
                 covering.extend(
-                    self.prefixes_of(spelling)
+                    self.prefixes_of(&spelling)
                         .filter(|(prefix, row)| row.covers(prefix, id)),
                 );
             }
@@ -294,8 +319,10 @@ impl Policies {
         })
     }
 
-    /// Returns the starts of all ids that a policy with this prefix can cover. Other ids may have them too.
-    pub fn searched_starts(prefix: &str) -> Vec<String> {
+    /// Returns the starts of all ids that the policy with this prefix can cover. Other ids may have them too.
+    pub fn searched_starts(&self, prefix: &str) -> Vec<String> {
+        let name = self.0.get(prefix).and_then(|row| row.file_name(prefix));
+        let prefix = name.unwrap_or(prefix);
         let bare = without_slash(prefix);
         match common_start(bare) {
             start if start == bare => Self::spellings(prefix),
@@ -504,9 +531,16 @@ mod tests {
                 row.settings.quota = (bits & 1 == 0).then_some(ByteSize::ZERO);
                 (row.ignores_slash, row.is_counted, row.bytes) = (bits & 2 == 0, true, 1 << (20 - number));
                 row.ignores_form = bits & 8 == 0 && !prefix.is_ascii();
+                if bits & 16 == 0 && prefix.len() > 2 {
+                    row.coverage = Coverage::Name;
+                }
                 all.0.extend((bits & 4 == 0).then(|| (prefix.to_owned(), row)));
             }
-            for file in texts.map(|start| FileId::from(format!("{start}x"))) {
+            for file in texts
+                .iter()
+                .flat_map(|start| [format!("{start}x"), (*start).to_owned()])
+                .map(FileId::from)
+            {
                 let selected = all.selected_by(&ReadSet {
                     file_policies: vec![file.clone()],
                     ..ReadSet::default()

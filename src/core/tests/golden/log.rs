@@ -230,6 +230,7 @@ golden!(commands, "command", Command {
         requires_encryption: None,
         public: None,
         is_lifecycle_rule: false,
+        coverage: zephyrfs_core::row::Coverage::Start,
         data_shards: None,
     }),
     Command::ApplyPolicies(_) => Command::ApplyPolicies(ApplyPolicies {

@@ -68,7 +68,10 @@ pub(super) fn routes() -> RouteTable {
     let explanation = Route::new(Method::GET, "/api/why").with(Place::Query, &["id"]);
     let comparison = Route::new(Method::GET, "/api/policy-changes").with(Place::Query, &["id", "to"]);
     let mut routes = RouteTable::default()
-        .add(call("/api/move", &["id", "to", "replace"]), post(rename))
+        .add(
+            call("/api/move", &["id", "to", "replace", "allow_weaker_policy"]),
+            post(rename),
+        )
         .add(call("/api/copy", &["id", "version", "to", "replace"]), post(copy))
         .add(call("/api/restore", &["id", "version"]), post(restore))
         .add(Route::new(Method::GET, "/api/account"), get(account))
@@ -142,6 +145,7 @@ async fn account(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<
     let describe = |policy: FilePolicy| {
         json!({
             "prefix": policy.prefix.trim_start_matches('/'),
+            "includes_file": policy.includes_file,
             "quota": policy.quota,
             "used": policy.used_bytes,
             "keep_deleted": duration::parse(&policy.keep_deleted).map(|span| span.as_secs()),
@@ -151,6 +155,7 @@ async fn account(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<
         "name": caller.name,
         "readable": caller.readable,
         "writable": caller.writable,
+        "named_files": caller.named_files,
         "keep_deleted": caller.keep_deleted_seconds,
         "policies": Vec::from_iter(policies.into_iter().map(describe)),
         "has_access_keys": gateway.has_key_file,
@@ -200,10 +205,20 @@ struct Move {
     to: String,
     #[serde(default)]
     replace: bool,
+    #[serde(default)]
+    allow_weaker_policy: bool,
 }
 
 async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<StatusCode> {
-    let (files, Move { id, to, replace }) = receive(&gateway, &request, body).await?;
+    let (
+        files,
+        Move {
+            id,
+            to,
+            replace,
+            allow_weaker_policy,
+        },
+    ) = receive(&gateway, &request, body).await?;
     if id.ends_with('/') != to.ends_with('/') {
         return Code::InvalidArgument.fail("only the id of a folder ends with a slash");
     }
@@ -234,6 +249,7 @@ async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         source: &id,
         target: &to,
         moves: true,
+        allows_weaker_policy: allow_weaker_policy,
         may_replace: replace && !is_folder || MoveRules::BROWSER.may_replace(is_folder, replaced_size),
     };
     match placement.carry_out(&files.api()).await? {

@@ -219,15 +219,12 @@ async fn create(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         files.summary(id).await?;
     }
 
-    let mut expires_at = chrono::Utc::now().timestamp() + seconds;
     if !is_unlisted {
-        match files.api().create_link(&link).await {
-            Ok(record) => return OwnLink::listed(&gateway, record, token.as_ref()).map(Json),
-            // The author has too many links. Programs get a link all the same.
-            Err(error) if !is_for_folder && error.status() == Some(StatusCode::CONFLICT) => {}
-            Err(error) => return Err(error.into()),
-        }
-    } else if seconds >= 2 * HOUR {
+        let record = files.api().create_link(&link).await?;
+        return OwnLink::listed(&gateway, record, token.as_ref()).map(Json);
+    }
+    let mut expires_at = chrono::Utc::now().timestamp() + seconds;
+    if seconds >= 2 * HOUR {
         // The address stays the same for an hour, so that a browser can use the pictures in its cache.
         expires_at -= expires_at % HOUR;
     }

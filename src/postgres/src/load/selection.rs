@@ -337,10 +337,11 @@ impl Selection {
             policies::WITH_USAGE
         );
         if !reads.policies {
+            // The slash at the end finds the policy that has the file's name.
             let lines = reads
                 .file_policies
                 .iter()
-                .flat_map(|file| ["\n", file.parts().0.trim_start_matches('/')]);
+                .flat_map(|file| ["\n", file.parts().0.trim_start_matches('/'), "/"]);
             let lines = lines.collect::<String>().replace('\0', "\n");
             let has_other_forms = !lines.is_ascii();
             let lines = self.bind(lines)?;

@@ -191,6 +191,7 @@ async fn statements_read_few_rows_of_large_tables() {
         requires_encryption: None,
         public: None,
         is_lifecycle_rule: false,
+        coverage: zephyrfs_core::row::Coverage::Start,
         quota: Some(None),
         data_shards: None,
     };

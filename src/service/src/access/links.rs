@@ -11,6 +11,7 @@ use zephyrfs_core::row::{DropRoom, FileRow, Link, LinkOperation, LinkRow, NamedR
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_core::{ReadSet, Rejection};
 use zephyrfs_proto::rest;
+use zephyrfs_runtime::prefix;
 use zephyrfs_tls::Permission;
 
 use super::Access;
@@ -312,7 +313,7 @@ fn refusal(reason: &str) -> ServiceError {
 fn check_rights(scope: &Scope, file: &FileId, is_read: bool) -> Result<(), ServiceError> {
     scope.check_file(file)?;
     let writable = scope.prefixes_with(Permission::DeleteFiles);
-    if is_read || writable.iter().any(|prefix| file.as_str().starts_with(prefix)) {
+    if is_read || prefix::covers_file(&writable, file.as_str()) {
         return Ok(());
     }
     scope.forbid(format!(

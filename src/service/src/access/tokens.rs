@@ -14,6 +14,7 @@ use zephyrfs_core::row::{Fingerprint, NamedRow, NewRow, TokenDraft, TokenKind, T
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 use zephyrfs_proto::rest::CallerRecord;
+use zephyrfs_runtime::prefix;
 use zephyrfs_tls::{Permission, TOKEN_PREFIX, secret_digest, serial_number, token_id};
 
 use super::Access;
@@ -75,7 +76,7 @@ pub struct NewToken {
     pub node_id: Option<String>,
     /// Time until it expires; `None` if it never does.
     pub valid_for: Option<Duration>,
-    /// Starts of the ids of the files that the role applies to; empty for all files.
+    /// The folders or files that the role applies to, as an operator writes them; empty for all files.
     pub prefixes: Vec<String>,
 }
 
@@ -107,10 +108,12 @@ impl Access {
         } = new;
         validate::at_most("prefixes", "prefixes", prefixes.len(), MAX_PREFIXES)?;
         let limits = self.base.limits.for_files();
-        let prefixes = prefixes
+        let prefixes: Vec<String> = prefixes
             .into_iter()
             .map(|prefix| validate::id(&limits, "prefixes", prefix))
             .collect::<Result<_, _>>()?;
+        let prefixes =
+            prefix::to_starts(&prefixes).map_err(|problem| InvalidField::new("prefixes", problem))?;
         let name: String = validate::id(&self.base.limits, "name", name)?;
         let node = node_id
             .map(|node| validate::id(&self.base.limits, "node_id", node))
@@ -178,11 +181,21 @@ impl Access {
     /// Describes the sender of a request, so that a page can offer only what it may do.
     pub fn describe_caller(&self, scope: &Scope) -> CallerRecord {
         let identity = scope.identity();
+        let mut readable = scope.prefixes_with(Permission::Read);
+        let mut writable = scope.prefixes_with(Permission::DeleteFiles);
+        let names = readable
+            .iter()
+            .filter_map(|start| start.strip_suffix(prefix::END));
+        let named_files = names.map(str::to_owned).collect();
+        for starts in [&mut readable, &mut writable] {
+            starts.retain(|start| !start.ends_with(prefix::END));
+        }
         CallerRecord {
             name: identity.map(|identity| identity.name.clone()).unwrap_or_default(),
             expires_at: identity.and_then(|identity| identity.expires_at),
-            readable: scope.prefixes_with(Permission::Read),
-            writable: scope.prefixes_with(Permission::DeleteFiles),
+            readable,
+            writable,
+            named_files,
             is_operator: !scope.prefixes_with(Permission::Operate).is_empty(),
             keep_deleted_seconds: self.base.settings().gc_grace.as_secs(),
             file_manager_url: String::new(),

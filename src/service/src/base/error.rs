@@ -92,6 +92,17 @@ pub enum ServiceError {
         /// Index of the state in which it was rejected.
         index: AppliedIndex,
     },
+    /// There are enough nodes for the copies of an upload, but too few of them have room.
+    #[error(
+        "the file needs {wanted} copies, but the storage nodes have room for only {targets}; add nodes or disks, delete files and \
+         unfinished uploads, or ask for fewer copies with `coordinator policy set`"
+    )]
+    NodesFull {
+        /// Number of nodes with room for one of its chunks.
+        targets: usize,
+        /// Desired number of copies.
+        wanted: usize,
+    },
     /// The open multipart uploads below a quota would be larger than it.
     #[error(
         "open multipart uploads hold {held} below {prefix:?}, and together they may not exceed its quota of {quota}; complete or \
@@ -228,6 +239,7 @@ impl ServiceError {
             Self::ForeignNode { .. }
             | Self::Forbidden { .. }
             | Self::NoReceipt { .. }
+            | Self::NodesFull { .. }
             | Self::TooManyOpenParts { .. }
             | Self::Invalid(_)
             | Self::TooLarge(_)

@@ -4,6 +4,7 @@ use zephyrfs_core::command::Author;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{TokenKind, TokenRow};
 use zephyrfs_core::units::Timestamp;
+use zephyrfs_runtime::prefix;
 use zephyrfs_tls::{ChunkOperation, Extent, Grant, Permission, Role};
 
 /// A client with valid credentials.
@@ -143,7 +144,15 @@ impl Reach {
     /// Returns true unless prefixes exclude the file with this public id.
     pub(crate) fn includes(&self, file: &str) -> bool {
         match self {
-            Self::Files(prefixes) => prefixes.iter().any(|prefix| file.starts_with(prefix)),
+            Self::Files(prefixes) => prefix::covers_file(prefixes, file),
+            Self::All | Self::OwnNode => true,
+        }
+    }
+
+    /// Returns true unless prefixes exclude an id with this start.
+    pub(crate) fn includes_all(&self, start: &str) -> bool {
+        match self {
+            Self::Files(prefixes) => prefix::covers_all(prefixes, start),
             Self::All | Self::OwnNode => true,
         }
     }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use zephyrfs_core::Rejection;
 use zephyrfs_core::command::Author;
 use zephyrfs_core::id::{FileId, NodeId};
+use zephyrfs_runtime::prefix;
 use zephyrfs_tls::Permission;
 
 use super::error::ServiceError;
@@ -161,12 +162,18 @@ impl Scope {
         self.reach().includes(file) || !self.is_enforced()
     }
 
+    /// Returns true if all files with this start may appear in a response.
+    pub(crate) fn shows_all(&self, start: &str) -> bool {
+        self.reach().includes_all(start) || !self.is_enforced()
+    }
+
     /// Refuses a request about `what` unless it is within the prefixes.
     pub(crate) fn require(&self, is_within: bool, what: fmt::Arguments<'_>) -> Result<(), ServiceError> {
         match self.prefixes().filter(|_| !is_within) {
             None => Ok(()),
             Some(prefixes) => self.forbid(format!(
-                "{what}: these credentials only apply to files whose ids start with one of {prefixes:?}"
+                "{what}: these credentials only apply to {:?}",
+                prefix::from_starts(prefixes)
             )),
         }
     }
@@ -190,9 +197,10 @@ impl Scope {
                 .is_some_and(|prefixes| prefixes.iter().any(is_below))
     }
 
-    /// Returns the prefixes that a list of the files below `prefix` consists of, in ascending order.
+    /// Returns the prefixes that a list of the files below `prefix` consists of, in ascending order. One that ends with
+    /// [`prefix::END`] stands for a single file.
     pub(crate) fn narrow<'p>(&'p self, prefix: &'p str) -> Result<Vec<&'p str>, ServiceError> {
-        let Some(own) = self.prefixes().filter(|_| !self.reach().includes(prefix)) else {
+        let Some(own) = self.prefixes().filter(|_| !self.reach().includes_all(prefix)) else {
             return Ok(vec![prefix]);
         };
         let within: Vec<&str> = own

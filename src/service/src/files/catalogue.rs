@@ -7,6 +7,7 @@ use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
 use zephyrfs_core::row::{Fate, FileChunk, FileKind, FileRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_runtime::prefix::END;
 
 use super::Files;
 use super::request::FileListQuery;
@@ -234,10 +235,22 @@ impl Files {
                 next = items.last().map(|(id, _)| id.clone());
                 break;
             }
+            let freshness = index.map_or(context.freshness, local_at);
+            if let Some(name) = prefix.strip_suffix(END).filter(|_| stage == Stage::Current) {
+                // An id sorts before all others that start with it.
+                let first = self
+                    .base
+                    .files_below((stage, name), None, 1, freshness, context.deadline);
+                let first = first.await?;
+                let is_due =
+                    |id: &FileId| id.as_str() == name && after.as_ref().is_none_or(|after| after < id);
+                items.extend(first.value.items.into_iter().filter(|(id, _)| is_due(id)));
+                index = Some(first.index);
+                continue;
+            }
             // The whole id counts, because the prefix of one file's versions is longer than that file's name.
             let start = format!("{}{prefix}", stage.mark());
             let after = after.clone().filter(|after| after.as_str() >= start.as_str());
-            let freshness = index.map_or(context.freshness, local_at);
             let page = self
                 .base
                 .files_below(

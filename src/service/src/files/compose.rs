@@ -1,11 +1,11 @@
 //! Copies, moves and joins files without transferring their content.
 
 use zephyrfs_core::command::{ComposeFile, Source};
-use zephyrfs_core::engine::At;
+use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ContentHash, FileId, Stage};
 use zephyrfs_core::row::{Fingerprint, Metadata};
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_core::{Command, FileOutcome, Response};
+use zephyrfs_core::{Command, FileOutcome, ReadSet, Response, protection};
 use zephyrfs_proto::coordinator as wire;
 
 use super::{Files, validate};
@@ -33,6 +33,7 @@ impl Files {
             .map(|source| std::mem::take(&mut source.receipts))
             .collect();
         let is_dry_run = request.dry_run;
+        let allows_weaker_policy = request.allow_weaker_policy;
         let vouchers = std::mem::take(&mut request.vouchers);
         let mut command = self.composition(request)?;
         let idempotency = self.base.idempotency(&context, || fingerprint_of(&command))?;
@@ -44,6 +45,16 @@ impl Files {
         }
         command.restores_earlier_name = is_restore && !command.is_restore();
         self.access.authorize(&mut command, receipts, &context).await?;
+        let moved: Vec<FileId> = command
+            .sources
+            .iter()
+            .map(|source| source.file.clone())
+            .filter(|file| command.removes_sources && file.is_current() && *file != command.target)
+            .collect();
+        if !allows_weaker_policy {
+            self.check_protection(&moved, &command.target.public(), &context)
+                .await?;
+        }
         command.vouched = self.vouched_copies(&vouchers, &context).await?;
         if command.sources.len() > 1 {
             self.bound(&mut command.sources, &context).await?;
@@ -58,12 +69,6 @@ impl Files {
             );
         }
         let target = command.target.clone();
-        let moved: Vec<FileId> = command
-            .sources
-            .iter()
-            .map(|source| source.file.clone())
-            .filter(|file| command.removes_sources && file.is_current() && *file != target)
-            .collect();
         let result_of = |done: &At<Response>| match done.value {
             Response::FilePromoted {
                 outcome: FileOutcome::Replaced,
@@ -84,6 +89,39 @@ impl Files {
         )
     }
 
+    /// Refuses a move that would make a file public, or protect it less.
+    async fn check_protection(
+        &self,
+        moved: &[FileId],
+        target: &FileId,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        // The entry of a folder has nothing to protect.
+        if moved.is_empty() || target.as_str().ends_with('/') {
+            return Ok(());
+        }
+        let reads = ReadSet {
+            file_policies: moved.iter().chain([target]).cloned().collect(),
+            cluster: true,
+            ..ReadSet::default()
+        };
+        let reading = self
+            .base
+            .view("the policies", reads, Freshness::default(), context.deadline);
+        let view = reading.await?.value;
+        let factor = self.base.settings().replication_factor;
+        for source in moved {
+            if let Some(loss) = protection::loss(&view, factor, source, target) {
+                let reason = format!(
+                    "{source} was not moved, because as {target} it would {loss}; if that is intended, add \
+                     --allow-weaker-policy, or allow_weaker_policy in a request"
+                );
+                return Err(ServiceError::ClusterRefused { reason });
+            }
+        }
+        Ok(())
+    }
+
     fn composition(&self, request: wire::ComposeFileRequest) -> Result<ComposeFile, ServiceError> {
         let wire::ComposeFileRequest {
             file_id,
@@ -100,6 +138,7 @@ impl Files {
             keep_attributes,
             dry_run: _,
             vouchers: _,
+            allow_weaker_policy: _,
         } = request;
         let limits = &self.base.limits;
         let file: FileId = id(&limits.for_files(), "file_id", file_id)?;

@@ -127,7 +127,7 @@ fn searched_prefixes(stage: Stage, policies: &Policies) -> Vec<String> {
         .iter()
         .filter(|(_, row)| row.settings.expire_after.is_some());
     let sorted: BTreeSet<_> = expiring
-        .flat_map(|(prefix, _)| Policies::searched_starts(prefix))
+        .flat_map(|(prefix, _)| policies.searched_starts(prefix))
         .collect();
     let mut prefixes = Vec::from_iter(sorted);
     prefixes.dedup_by(|longer, shorter| longer.starts_with(shorter.as_str()));

@@ -12,6 +12,7 @@ use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{ReadSet, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
+use zephyrfs_runtime::prefix::END;
 
 use super::Files;
 use super::history::{Past, Selection, gone};
@@ -101,8 +102,8 @@ impl Lister<'_> {
         let is_known = |id: &str| retention.history_start(id, now) <= at;
         let mut late = Vec::new();
         for root in roots {
-            if self.request.exact {
-                late.push((retention.history_start(root, now), *root));
+            if let Some(file) = root.strip_suffix(END).or(self.request.exact.then_some(*root)) {
+                late.push((retention.history_start(file, now), file));
             } else {
                 late.extend(retention.history_starts(root, now));
             }
@@ -116,7 +117,7 @@ impl Lister<'_> {
             self.page.history_start = Some(start);
             return Ok(());
         }
-        if !self.skips_unknown() || !roots.iter().any(|root| is_known(root)) {
+        if !self.skips_unknown() || !roots.iter().any(|root| is_known(root.trim_end_matches(END))) {
             return Err(gone(prefix, start));
         }
         let page = &mut self.page;
@@ -388,8 +389,8 @@ impl Files {
         else {
             return Ok(false);
         };
-        let is_all_visible =
-            context.scope.reach().includes(&folder.prefix) && !Stage::AFTER_MARKS.starts_with(&folder.prefix);
+        let is_all_visible = context.scope.reach().includes_all(&folder.prefix)
+            && !Stage::AFTER_MARKS.starts_with(&folder.prefix);
         if !is_all_visible || !cursor.as_str().starts_with(&folder.prefix) {
             return Ok(false);
         }

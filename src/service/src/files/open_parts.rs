@@ -101,7 +101,7 @@ impl Files {
         context: &RequestContext,
     ) -> Result<ByteSize, ServiceError> {
         let mut held = ByteSize::ZERO;
-        for start in Policies::searched_starts(prefix) {
+        for start in policies.searched_starts(prefix) {
             let mut scan = self
                 .base
                 .scan_files((Stage::Upload, &start), local(), context.deadline);

@@ -11,7 +11,7 @@ use tracing::debug;
 use zephyrfs_core::command::{Author, ChunkPlan, PromoteFile, RegisterFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId, is_hash};
-use zephyrfs_core::placement::PlanNodes;
+use zephyrfs_core::placement::{PlanNodes, Purpose, lacks_room};
 use zephyrfs_core::row::{FileRow, Fingerprint};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, Idempotency, NodeMap, Placement, ReadSet, Rejection, Response};
@@ -78,6 +78,43 @@ impl Placing<'_> {
     fn needed_copies(self, known: &KnownChunks) -> u32 {
         self.upload_copies
             .map_or(0, |copies| PromoteFile::copies_for(copies, known.policy_copies))
+    }
+
+    fn is_capable(self, node: &NodeId, node_map: &NodeMap) -> bool {
+        self.file.capability.is_empty() || node_map.has_capability(node, &self.file.capability)
+    }
+
+    /// Refuses an upload whose new chunks would lack copies because nodes are full. A registration places what it can.
+    fn check_room(
+        self,
+        registration: &RegisterFile,
+        known: &KnownChunks,
+        node_map: &NodeMap,
+    ) -> Result<(), ServiceError> {
+        let new_chunks = registration
+            .chunks
+            .iter()
+            .filter(|chunk| !known.chunks.contains(&chunk.id));
+        let worst = new_chunks.min_by_key(|chunk| chunk.targets.len());
+        let wanted = registration.wanted as usize;
+        // The command itself rejects a chunk without any node, and that error describes the nodes.
+        let is_short = |chunk: &&ChunkPlan| (1..wanted).contains(&chunk.targets.len());
+        let Some(chunk) = worst.filter(is_short).filter(|_| self.upload_copies.is_some()) else {
+            return Ok(());
+        };
+        let is_capable = |node: &NodeId| self.is_capable(node, node_map);
+        // Repair can use the nodes that only this client avoids.
+        let avoided = node_map
+            .candidates
+            .iter()
+            .filter(|node| self.avoid.contains(&node.id));
+        let spare =
+            avoided.filter(|node| is_capable(&node.id) && node.exclusion(chunk.size, Purpose::New).is_none());
+        let targets = chunk.targets.len() + spare.count();
+        if lacks_room(&node_map.candidates, &is_capable, targets, wanted) {
+            return Err(ServiceError::NodesFull { targets, wanted });
+        }
+        Ok(())
     }
 }
 
@@ -192,10 +229,14 @@ impl Files {
                     continue;
                 }
             }
-            let result = self
-                .base
-                .propose(command(registration), idempotency.clone(), deadline)
-                .await;
+            let result = match placing.check_room(&registration, &known, &node_map) {
+                Ok(()) => {
+                    self.base
+                        .propose(command(registration), idempotency.clone(), deadline)
+                        .await
+                }
+                Err(error) => Err(error),
+            };
             // If the outcome is unknown, the space may be in use.
             if !matches!(result, Ok(_) | Err(ServiceError::UnknownOutcome { .. })) {
                 self.placement.release_reservations(party, &reserved);
@@ -275,10 +316,7 @@ impl Files {
         let holder = file.owner.as_ref().filter(|owner| node_map.is_active(owner));
         let nodes = PlanNodes {
             holder,
-            is_eligible: &|node| {
-                (file.capability.is_empty() || node_map.has_capability(node, &file.capability))
-                    && !avoid.contains(node)
-            },
+            is_eligible: &|node| placing.is_capable(node, node_map) && !avoid.contains(node),
         };
         let ReservedPlan { plan, reserved } = self.placement.plan_placement(
             node_map,
@@ -453,7 +491,7 @@ fn should_retry(result: &Result<At<Response>, ServiceError>, needed: u32, is_fre
             });
     }
     let Err(ServiceError::Rejected { rejection, .. }) = result else {
-        return false;
+        return !is_fresh && matches!(result, Err(ServiceError::NodesFull { .. }));
     };
     match rejection {
         Rejection::PlacementStale { .. } | Rejection::ChunkBeingDeleted { .. } => true,

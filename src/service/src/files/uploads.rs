@@ -50,6 +50,8 @@ pub struct BegunUpload {
     pub upload_id: String,
     /// Number of confirmed copies that the commit needs.
     pub copies: u32,
+    /// Number of copies that the file should have.
+    pub wanted_copies: u32,
     /// Nodes for each chunk, in the order of the request.
     pub chunks: Vec<UploadTargets>,
     /// For each chunk: the commit needs a receipt for it.
@@ -187,6 +189,9 @@ impl Files {
         let value = BegunUpload {
             upload_id,
             copies: PromoteFile::copies_for(copies, placed.policy_copies),
+            wanted_copies: placed
+                .policy_copies
+                .unwrap_or(self.base.settings().replication_factor),
             needs_receipt: file
                 .places()
                 .map(|at| {
@@ -301,8 +306,10 @@ fn quota_of(file: &FileId, view: &View) -> Option<wire::FileQuota> {
         .filter(|row| row.is_counted)?
         .settings
         .quota?;
+    // The prefix of a policy for one file is longer than that file's id.
+    let lengths = [prefix, file.as_str()].map(|text| text.strip_prefix('/').unwrap_or(text).len());
     Some(wire::FileQuota {
-        prefix_length: u32::try_from(prefix.strip_prefix('/').unwrap_or(prefix).len()).ok()?,
+        prefix_length: u32::try_from(lengths[0].min(lengths[1])).ok()?,
         free: quota.to_wire() - view.policies.usage(prefix).1.to_wire(),
         file_size: view.files.get(file).map_or(0, |row| row.size.to_wire()),
     })

@@ -54,6 +54,7 @@ impl Health {
             directory: &known.directory.with_members(&status.members),
             later_nodes: &known.later_nodes,
             database_problem: status.database_problem.as_deref(),
+            wide_prefixes: statistics.map_or(&[], |statistics| &statistics.wide_prefixes),
             replicas_differ: status.is_disputed(),
             expiring_certificates: &self.access.expiring_certificates(),
         })

@@ -2,6 +2,7 @@
 
 mod facts;
 mod files;
+mod neighbours;
 mod summary;
 mod tickets;
 mod why;
@@ -20,6 +21,7 @@ use crate::repair::Repairer;
 use crate::watch::Watches;
 
 pub use files::FileHealth;
+pub use neighbours::WidePrefixes;
 pub use summary::{DataSummary, RepairStatus};
 pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyCopy};
 

@@ -87,6 +87,11 @@ impl Repairer {
         self.findings.set_backups_failing(are_failing);
     }
 
+    /// Adds the tokens and policies that cover a neighbour to the leader's report.
+    pub(crate) fn report_wide_prefixes(&self, prefixes: Vec<String>) {
+        self.findings.set_wide_prefixes(prefixes);
+    }
+
     /// Pauses, resumes or throttles repair. Returns a description of the result.
     ///
     /// # Errors

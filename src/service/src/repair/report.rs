@@ -45,6 +45,8 @@ pub struct RepairReport {
     pub backups: BackupSchedule,
     /// Different numbers of copies that policies ask for.
     pub policy_copies: BTreeSet<u32>,
+    /// Descriptions of the tokens and policies that cover a neighbour.
+    pub wide_prefixes: Vec<String>,
 }
 
 /// Scheduled backups of a replica.
@@ -161,6 +163,10 @@ impl RepairState {
     /// Stores the different numbers of copies that policies ask for.
     pub(super) fn set_policy_copies(&self, policy_copies: BTreeSet<u32>) {
         self.lock().report.policy_copies = policy_copies;
+    }
+
+    pub(super) fn set_wide_prefixes(&self, prefixes: Vec<String>) {
+        self.lock().report.wide_prefixes = prefixes;
     }
 
     /// Stores whether a policy asks for shards.
@@ -299,6 +305,8 @@ pub struct RepairStatistics {
     pub backups: BackupSchedule,
     /// Different numbers of copies that policies ask for.
     pub policy_copies: BTreeSet<u32>,
+    /// Descriptions of the tokens and policies that cover a neighbour.
+    pub wide_prefixes: Vec<String>,
 }
 
 /// A pass that has not finished.
@@ -325,6 +333,7 @@ impl From<RepairReport> for RepairStatistics {
             backups_are_failing: report.backups_are_failing,
             backups: report.backups,
             policy_copies: report.policy_copies,
+            wide_prefixes: report.wide_prefixes,
         }
     }
 }

@@ -256,6 +256,7 @@ fn change_policy() -> impl Strategy<Value = Action> {
             requires_encryption: None,
             public: None,
             is_lifecycle_rule: false,
+            coverage: zephyrfs_core::row::Coverage::Start,
             // Not drawn, so that most policies have the same one.
             data_shards: copies.map(|copies| copies.filter(|copies| *copies > 1).map(|_| 2)),
             expire_after,

@@ -211,7 +211,7 @@ impl<W: World> Story<'_, W> {
             target.insert(0, 'x');
             self.order(
                 &["policies"],
-                json!({"prefix": "x", "expire_after": format!("{}s", (self.beat * 4).as_secs() + 1)}),
+                json!({"prefix": "x*", "expire_after": format!("{}s", (self.beat * 4).as_secs() + 1)}),
             )
             .await;
         }
@@ -219,7 +219,7 @@ impl<W: World> Story<'_, W> {
         self.ledger
             .files
             .retain(|id, _| *id != target && (*id != source || kind != Kind::Move));
-        let is_done = self.order(&["compositions"], json!({"file_id": target, "sources": [{"file_id": source}], "remove_sources": kind == Kind::Move})).await;
+        let is_done = self.order(&["compositions"], json!({"file_id": target, "sources": [{"file_id": source}], "remove_sources": kind == Kind::Move, "allow_weaker_policy": true})).await;
         let until = Instant::now() + self.beat * 3;
         self.clients.busy.insert(source, until);
         if kind != Kind::Expire {

@@ -64,7 +64,7 @@ impl<W: World> Story<'_, W> {
         if copies > 0 {
             self.lowest_factor = self.lowest_factor.min(copies);
         }
-        let change = json!({"prefix": prefix, "copies": copies, "keep_deleted": keep.unwrap_or_default(), "quota": quota});
+        let change = json!({"prefix": format!("{prefix}*"), "copies": copies, "keep_deleted": keep.unwrap_or_default(), "quota": quota});
         self.note(&change);
         self.order(&["policies"], change).await
     }
@@ -77,7 +77,7 @@ impl<W: World> Story<'_, W> {
         let data_shards = dice.random_range(if is_first { 2 } else { 0 }..=4);
         let copies = dice.random_range(2..=MAX_COPIES as u32);
         self.lowest_factor = self.lowest_factor.min(copies);
-        let change = json!({"prefix": prefix, "copies": copies, "data_shards": data_shards});
+        let change = json!({"prefix": format!("{prefix}*"), "copies": copies, "data_shards": data_shards});
         self.note(&change);
         self.order(&["policies"], change).await
     }

@@ -108,15 +108,23 @@ impl<W: World> Story<'_, W> {
             .unwrap()
             .keys()
             .map(|copies| copies.parse::<usize>().unwrap());
-        let id = format!("probe {:?}", self.began.elapsed());
-        let content = Bytes::from(format!("{id:CHUNK$}"));
-        let failure = self
-            .world
-            .put(id.clone(), content, wanted.max().unwrap().min(2))
-            .await
-            .err();
-        self.delete(&id).await?;
+        let most_copies = wanted.max().unwrap();
+        let mut failure = self.probe(most_copies.min(2)).await?;
+        // Full nodes may refuse only the files whose policy asks for more copies than the first probe has.
+        if failure.is_none() && has(&["nodes_full"]) {
+            let refusal = self.probe(most_copies).await?;
+            failure = refusal.filter(|reason| reason.contains("room for only"));
+        }
         check("can_store", "the answer about uploads is wrong", failure)
+    }
+
+    /// Stores and deletes a new file. Returns the failure of the upload.
+    async fn probe(&mut self, durability: usize) -> Result<Option<String>, Finding> {
+        let id = format!("probe {durability} {:?}", self.began.elapsed());
+        let content = Bytes::from(format!("{id:CHUNK$}"));
+        let failure = self.world.put(id.clone(), content, durability).await.err();
+        self.delete(&id).await?;
+        Ok(failure)
     }
 
     /// Returns a chunk that clients find only by asking all nodes: its copy on a read-only disk was replaced, and then forgotten.

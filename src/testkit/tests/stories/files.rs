@@ -432,7 +432,7 @@ fn dry_run_of_a_restore_finds_unreadable_chunks() {
         let mut scene = Scene::of(2, 1, false).await;
         let files = &scene.world.files();
         scene
-            .post(&["policies"], json!({"prefix": "f", "keep_deleted": "1d"}))
+            .post(&["policies"], json!({"prefix": "f*", "keep_deleted": "1d"}))
             .await;
         scene.put("f", 1).await;
         files.delete("f").await.unwrap();

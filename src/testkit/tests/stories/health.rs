@@ -115,6 +115,42 @@ fn one_node_with_space_is_not_enough_for_uploads() {
 }
 
 #[test]
+fn full_node_stops_uploads_only_if_their_copies_need_it() {
+    for (nodes, is_refused) in [(3, true), (4, false)] {
+        in_virtual_time(async {
+            let mut scene = Scene::with_file(nodes, 1, 3).await;
+            scene.suffer(Kind::FullDisk, 0, 1).await;
+            let stored = scene.world.put("new".to_owned(), vec![7; 100].into(), 2).await;
+            assert_eq!(stored.is_err(), is_refused, "{stored:?}");
+            assert_eq!(scene.answer("can_store").await["grade"] == "bad", is_refused);
+        });
+    }
+}
+
+#[test]
+fn policy_without_a_star_is_named_while_it_covers_a_neighbour() {
+    in_virtual_time(async {
+        let scene = Scene::with_file(3, 1, 3).await;
+        // Only a lifecycle rule still creates a policy as release 0.19 did.
+        let rule = json!({"prefix": "ana", "expire_after": "9d", "is_lifecycle_rule": true});
+        scene.post(&["policies"], rule).await;
+        scene
+            .post(&["policies"], json!({"prefix": "ana", "copies": 2}))
+            .await;
+        for (file, expected) in [("ana/diary", &[][..]), ("anabel/diary", &["wide_prefixes"])] {
+            scene.put(file, 1).await;
+            sleep(MINUTE * 2).await;
+            assert_eq!(scene.warnings().await, expected);
+        }
+        scene
+            .post(&["policies"], json!({"prefix": "ana*", "copies": 2}))
+            .await;
+        sleep(MINUTE * 2).await;
+        assert!(scene.warnings().await.is_empty());
+    });
+}
+
+#[test]
 fn wrong_witnesses_are_named_and_condemn_nobody() {
     for (kind, cause) in [
         (Kind::BlindNode, "connection fails"),
@@ -239,7 +275,7 @@ fn added_node_gets_its_share_without_needless_moves() {
         }
         // Repair that is impossible must not hold it up.
         scene
-            .post(&["policies"], json!({"prefix": "many", "copies": 10}))
+            .post(&["policies"], json!({"prefix": "many*", "copies": 10}))
             .await;
         scene.put("many", 1).await;
         scene.suffer(Kind::DeadNode, 0, 6).await;

@@ -561,7 +561,7 @@ fn warnings_about_a_drain_follow_policies() {
         in_virtual_time(async move {
             let mut scene = Scene::of(3, factor, false).await;
             scene
-                .post(&["policies"], json!({"prefix": "f", "copies": copies}))
+                .post(&["policies"], json!({"prefix": "f*", "copies": copies}))
                 .await;
             scene.put("f", 1).await;
             let path = ["nodes", &format!("n{}", scene.holder()), "drain"];

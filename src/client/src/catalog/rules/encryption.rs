@@ -1,5 +1,5 @@
-//! A writer without a key does not replace an encrypted file, or exchange it for plain ones, because the key was probably forgotten.
-//! A writer that only adds files beside encrypted ones, or that has another key, gets a notice.
+//! A writer without a key does not replace an encrypted file, exchange it for plain ones, or add plain ones beside it, because the key
+//! was probably forgotten. A writer that has another key gets a notice, because that is also how a key is changed.
 
 use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_cipher::key_id_of;
@@ -40,33 +40,40 @@ pub(super) fn is_refused_lookup(error: &ClientError) -> bool {
 impl Transfer {
     /// Refuses to replace the file with this id if it is encrypted.
     pub(crate) async fn require_plain(&self, id: &str) -> Result<(), ClientError> {
+        let replaced = self.replaced_file(id).await?;
+        replaced.as_ref().map_or(Ok(()), require_plain)
+    }
+
+    /// Returns the file that an upload with this id would replace.
+    pub(crate) async fn replaced_file(&self, id: &str) -> Result<Option<FileSummary>, ClientError> {
         // Unlike the list of a folder, this one never waits behind slow searches.
         match self.api.entries(id).first().await {
-            Ok(Some(file)) if file.file_id == id => require_plain(&file),
-            Ok(_) => Ok(()),
-            Err(error) if is_refused_lookup(&error) => Ok(()),
+            Ok(first) => Ok(first.filter(|file| file.file_id == id)),
+            Err(error) if is_refused_lookup(&error) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Returns a notice for the writer of new files in this file's folder, if the file needs a key that the writer lacks.
-    pub(crate) fn key_notice(&self, file: &FileSummary) -> Option<String> {
-        let needed = key_id_of(&file.file_hash)?;
-        let keys = &self.files.keys;
-        if keys.with_id(needed).is_some() {
-            return None;
-        }
+    /// Returns true if a file needs a key that the writer lacks.
+    pub(crate) fn lacks_key_of(&self, file: &FileSummary) -> bool {
+        key_id_of(&file.file_hash).is_some_and(|needed| self.files.keys.with_id(needed).is_none())
+    }
+
+    /// Returns the notice for a writer of new files beside one whose key it lacks. Refuses a writer without any key.
+    pub(crate) fn key_notice(&self, file: &FileSummary) -> Result<String, ClientError> {
         let id = &file.file_id;
-        Some(match keys.for_writing() {
-            None => format!(
-                "the new files are not encrypted, unlike {id}; add --encryption-key, or --allow-unencrypted if that is intended"
-            ),
-            Some(key) => format!(
-                "this command encrypts with the key {}, but {id} was stored with the key {needed}; \
-                 check --encryption-key, and see `coordinator key files`",
-                key.id()
-            ),
-        })
+        let Some(key) = self.files.keys.for_writing() else {
+            return Err(ClientError::Refused(format!(
+                "the new files are not encrypted, unlike {id}, so nothing was stored; add --encryption-key, or \
+                 --allow-unencrypted if that is intended"
+            )));
+        };
+        Ok(format!(
+            "this command encrypts with the key {}, but {id} was stored with the key {}; \
+             check --encryption-key, and see `coordinator key files`",
+            key.id(),
+            key_id_of(&file.file_hash).unwrap_or_default()
+        ))
     }
 
     /// Returns the [notice](Self::key_notice) for a new entry in a folder, judging by the folder's first files. If it has none
@@ -93,7 +100,8 @@ impl Transfer {
         let is_all_encrypted = sample.iter().all(is_encrypted);
         let is_direct = |file: &FileSummary| folder_of(&file.file_id) == Some(prefix);
         let mut telling = sample.iter().filter(|file| is_all_encrypted || is_direct(file));
-        Ok(telling.find_map(|file| self.key_notice(file)))
+        let foreign = telling.find(|file| self.lacks_key_of(file));
+        foreign.map(|file| self.key_notice(file)).transpose()
     }
 }
 

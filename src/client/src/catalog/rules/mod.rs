@@ -1,4 +1,4 @@
-//! The rules that clients apply before they write. The coordinator knows only ids, and accepts all of these writes.
+//! The rules that clients apply before they write. The coordinator enforces only the last of them.
 //!
 //! | rule | command line and [`Files`](crate::Files) | browser | S3 |
 //! | --- | --- | --- | --- |
@@ -10,6 +10,8 @@
 //! | a move replaces the entry of a folder | always | if the entry has no content | has no moves |
 //! | plain content replaces an encrypted file | with `--allow-unencrypted` | the same | the same |
 //! | a mirror exchanges encrypted files for plain ones | with `--allow-unencrypted` | has no mirrors | has no mirrors |
+//! | a new plain file joins encrypted ones | with `--allow-unencrypted` | allowed | allowed |
+//! | a move makes a file public, or protects it less | with `--allow-weaker-policy` | after a question | has no moves |
 //!
 //! A small upload skips the lookups of these rules if the coordinator's `UploadChecks` pass. A stricter rule needs a stricter check.
 

@@ -49,6 +49,8 @@ pub struct Placement<'p> {
     pub moves: bool,
     /// See [`MoveRules::may_replace`].
     pub may_replace: bool,
+    /// A move may make the entry public, or protect it less.
+    pub allows_weaker_policy: bool,
 }
 
 impl Placement<'_> {
@@ -77,6 +79,7 @@ impl Placement<'_> {
             sources: vec![source],
             remove_sources: self.moves,
             replaces,
+            allow_weaker_policy: self.allows_weaker_policy,
             ..ComposeFileRequest::default()
         }
     }
@@ -112,6 +115,7 @@ mod tests {
                 target: "new",
                 moves: true,
                 may_replace,
+                allows_weaker_policy: false,
             };
             let request = placement.request();
             assert_eq!(request.replaces.as_deref(), condition);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use zephyrfs_api_client::{Api, ClientError};
 use zephyrfs_proto::coordinator::{FilePolicy, SetPolicyRequest};
 use zephyrfs_runtime::duration;
+use zephyrfs_runtime::prefix::Prefix;
 
 use crate::content::names::composed;
 
@@ -130,14 +131,20 @@ fn compared(id: &str) -> String {
 #[derive(Debug, Clone)]
 struct Policies {
     by_prefix: BTreeMap<String, Settings>,
+    /// Ids of the files that the policy of the folder with their name covers too.
+    named_files: BTreeSet<String>,
     defaults: Settings,
 }
 
 impl Policies {
     fn new(listed: &[FilePolicy]) -> Self {
         let mut by_prefix = BTreeMap::<String, Settings>::new();
+        let mut named_files = BTreeSet::new();
         for policy in listed {
             let prefix = compared(&policy.prefix);
+            if let Prefix::Name(name) = Prefix::of_policy(&prefix, policy.includes_file) {
+                named_files.insert(name.to_owned());
+            }
             by_prefix.entry(prefix).or_default().extend(settings_of(policy));
         }
         let defaults = [
@@ -147,7 +154,11 @@ impl Policies {
             (Setting::DataShards, 1),
         ]
         .into();
-        Self { by_prefix, defaults }
+        Self {
+            by_prefix,
+            named_files,
+            defaults,
+        }
     }
 
     /// Takes the defaults from the cluster's status, such as `replication_factor 3, gc_grace 1h`. Others stay unknown.
@@ -162,21 +173,28 @@ impl Policies {
         }
     }
 
-    /// Returns the value in the policy with exactly this prefix.
+    /// Returns the text that the prefixes of an id's policies begin. For a file with a policy of its own, that is a folder.
+    fn key_of(&self, id: &str) -> String {
+        let slash = if self.named_files.contains(id) { "/" } else { "" };
+        format!("{id}{slash}")
+    }
+
+    /// Returns the value in the policy with exactly this prefix or name.
     fn own(&self, prefix: &str, setting: Setting) -> Option<u64> {
-        self.by_prefix.get(prefix)?.get(&setting).copied()
+        self.by_prefix.get(&self.key_of(prefix))?.get(&setting).copied()
     }
 
     /// Returns the value that applies to an id: that of the longest prefix which has it, or else the default.
     fn effective(&self, id: &str, setting: Setting) -> Option<u64> {
+        let key = self.key_of(id);
         let longest_first = self.by_prefix.iter().rev();
-        let covering = longest_first.filter(|(prefix, _)| id.starts_with(prefix.as_str()));
+        let covering = longest_first.filter(|(prefix, _)| key.starts_with(prefix.as_str()));
         let mut candidates = covering.map(|(_, settings)| settings).chain([&self.defaults]);
         candidates.find_map(|settings| settings.get(&setting).copied())
     }
 
     fn set(&mut self, prefix: &str, setting: Setting, value: u64) {
-        let settings = self.by_prefix.entry(prefix.to_owned()).or_default();
+        let settings = self.by_prefix.entry(self.key_of(prefix)).or_default();
         settings.insert(setting, value);
     }
 }
@@ -201,6 +219,14 @@ struct Difference {
 pub struct PolicyChange {
     region: Region,
     differences: Vec<Difference>,
+}
+
+impl PolicyChange {
+    /// Returns true if the files become public, or may be less safe.
+    pub(crate) fn is_loss(&self) -> bool {
+        let mut differences = self.differences.iter();
+        differences.any(|difference| difference.setting.weakens(difference.old, difference.new))
+    }
 }
 
 impl fmt::Display for PolicyChange {
@@ -229,7 +255,12 @@ fn shown(prefix: &str) -> &str {
 /// Settings to add to a prefix at the target.
 #[derive(Debug)]
 pub(crate) struct PlannedPolicy {
+    /// Start of the ids that it covers.
     pub(crate) prefix: String,
+    /// The prefix as a request writes it.
+    pub(crate) written: String,
+    /// It is meant for one name, but the coordinator would take that for a raw prefix.
+    pub(crate) is_ambiguous: bool,
     settings: Settings,
     /// Files that are already below the prefix would be less safe.
     pub(crate) weakens_target: bool,
@@ -239,7 +270,7 @@ impl PlannedPolicy {
     pub(crate) fn request(&self, dry_run: bool) -> SetPolicyRequest {
         let value = |setting| self.settings.get(&setting).copied();
         SetPolicyRequest {
-            prefix: self.prefix.clone(),
+            prefix: self.written.clone(),
             keep_deleted: value(Setting::KeepDeleted).map(span_text),
             encryption: value(Setting::Encryption).map(|rule| Setting::Encryption.text(Some(rule))),
             copies: value(Setting::Copies).and_then(|copies| copies.try_into().ok()),
@@ -255,7 +286,7 @@ impl PlannedPolicy {
 
 impl fmt::Display for PlannedPolicy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(shown(&self.prefix))?;
+        f.write_str(shown(&self.written))?;
         let mut separator = ':';
         for (setting, value) in &self.settings {
             write!(
@@ -333,8 +364,14 @@ impl PolicyComparison {
     pub(crate) fn plan(&mut self, ids: &[&str]) -> Result<Vec<PlannedPolicy>, ClientError> {
         let mut planned = Vec::new();
         for region in self.regions(ids) {
+            let name = self.name_of(&region);
+            let is_raw = |name: &str| name.ends_with('*') || self.at_source.by_prefix.contains_key(name);
             let mut policy = PlannedPolicy {
-                prefix: region.target.clone(),
+                prefix: name.unwrap_or(&region.target).to_owned(),
+                written: name
+                    .map_or(Prefix::of_start(&region.target), Prefix::Name)
+                    .to_string(),
+                is_ambiguous: name.is_some_and(is_raw),
                 settings: Settings::new(),
                 weakens_target: false,
             };
@@ -360,10 +397,23 @@ impl PolicyComparison {
                 self.at_target.set(&region.target, setting, value);
             }
             if !policy.settings.is_empty() {
+                self.at_target
+                    .named_files
+                    .extend(name.filter(|_| region.target.ends_with('/')).map(str::to_owned));
                 planned.push(policy);
             }
         }
         Ok(planned)
+    }
+
+    /// Returns the new name of a region that is a file, or that has a policy for a name inside the source.
+    fn name_of<'r>(&self, region: &'r Region) -> Option<&'r str> {
+        if region.source == self.source {
+            return (!self.source.ends_with('/')).then_some(&region.target);
+        }
+        let old_name = region.source.strip_suffix('/')?;
+        let new_name = region.target.strip_suffix('/')?;
+        self.at_source.named_files.contains(old_name).then_some(new_name)
     }
 
     /// Returns true if the target refuses plain content under this new id.
@@ -375,7 +425,11 @@ impl PolicyComparison {
     pub(crate) fn source_has_policy(&self) -> bool {
         let regions = self.regions(&[]);
         let mut prefixes = regions.iter().map(|region| &region.source);
-        prefixes.any(|prefix| self.at_source.by_prefix.contains_key(prefix))
+        prefixes.any(|prefix| {
+            self.at_source
+                .by_prefix
+                .contains_key(&self.at_source.key_of(prefix))
+        })
     }
 
     /// Returns the whole source, each policy inside it, and each policy inside the target that gets one of the entries.
@@ -386,7 +440,11 @@ impl PolicyComparison {
                 suffixes.extend(prefix.strip_prefix(&self.source));
                 if let Some(suffix) = prefix.strip_prefix(&self.target) {
                     let old_prefix = format!("{}{suffix}", self.source);
-                    if ids.iter().any(|id| compared(id).starts_with(&old_prefix)) {
+                    let named = old_prefix
+                        .strip_suffix('/')
+                        .filter(|_| self.at_source.named_files.contains(prefix.trim_end_matches('/')));
+                    let arrives = |id: &str| id.starts_with(&old_prefix) || named == Some(id);
+                    if ids.iter().any(|id| arrives(&compared(id))) {
                         suffixes.insert(suffix);
                     }
                 }
@@ -442,6 +500,7 @@ mod tests {
             };
             for word in words {
                 match word.split_once('=').unwrap() {
+                    ("file", _) => policy.includes_file = true,
                     ("keep", span) => policy.keep_deleted = span.to_owned(),
                     ("expire", span) => policy.expire_after = span.to_owned(),
                     ("encryption", rule) => policy.encryption = rule.to_owned(),
@@ -514,6 +573,19 @@ mod tests {
     #[test]
     fn file_ignores_the_policies_of_longer_names() {
         assert!(compare(&["f2 copies=5"], "f", "g").changes(&["f"]).is_empty());
+    }
+
+    #[test]
+    fn plan_keeps_the_way_in_which_each_prefix_was_written() {
+        let lines = ["a/f/ file=yes keep=9d", "a/log copies=5", "a/sub/ copies=4"];
+        let written = |source, target| {
+            let planned = compare(&lines, source, target).plan(&[]).unwrap();
+            Vec::from_iter(planned.iter().map(|policy| policy.request(false).prefix))
+        };
+        assert_eq!(written("a/", "b/"), ["b/f", "b/log*", "b/sub/"]);
+        assert_eq!(written("a/f", "g"), ["g"]);
+        assert!(compare(&lines, "a/f", "g").changes(&["a/f"])[0].is_loss());
+        assert!(compare(&lines, "a/f2", "g").changes(&["a/f2"]).is_empty());
     }
 
     #[test]

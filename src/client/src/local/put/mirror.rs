@@ -9,7 +9,7 @@ use zephyrfs_api_client::api::FolderQuery;
 use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
 
 use super::local_files::{LocalFiles, LocalFolder};
-use crate::catalog::folders::{Entry, REQUESTS};
+use crate::catalog::folders::{Entry, REQUESTS, count_files};
 use crate::catalog::rules::encryption::{folder_of, is_encrypted, refuse_exchange, require_plain};
 use crate::catalog::rules::look_alikes::{LookAlikes, notice_for};
 use crate::catalog::rules::names::Taken;
@@ -23,6 +23,8 @@ use crate::transfer::Transfer;
 pub(super) struct Comparison {
     /// Entries that a mirror deletes.
     pub(super) extra: Vec<Entry>,
+    /// Entries that it deletes only with a confirmation, by the local subfolder that has become empty.
+    pub(super) emptied: BTreeMap<String, Vec<Entry>>,
     /// Entries that exist on both sides and have all their copies.
     pub(super) healthy: HashMap<String, Healthy>,
     /// A failure for each name that is already stored as both a file and a folder.
@@ -103,7 +105,8 @@ struct StoredFolder {
     /// Ids of the encrypted files among them.
     encrypted_extra: BTreeSet<String>,
     double_names: DoubleNames,
-    key_notice: Option<String>,
+    /// A file whose key the writer lacks.
+    with_other_key: Option<FileSummary>,
     refusal: Option<ClientError>,
 }
 
@@ -126,20 +129,10 @@ impl Comparing<'_> {
         }
 
         let id = folder.prefix.trim_end_matches('/');
-        let after_prefix = (Bound::Excluded(folder.prefix.as_str()), Bound::Unbounded);
-        let local_names = self.local_ids.range::<str, _>(after_prefix);
-        let local_names = local_names.map_while(|id| id.strip_prefix(&folder.prefix));
-        // A new disk has this folder.
-        let is_empty = local_names.clone().all(|name| name == "lost+found/");
-        if !stored.extra.is_empty() && is_empty {
+        if !stored.extra.is_empty() && self.is_locally_empty(&folder.prefix) {
             return Err(ClientError::Invalid(format!(
                 "the local folder for {id} is empty, as if its disk were not mounted; to empty the stored one, delete it"
             )));
-        }
-        // The folder's own entry is a local one too.
-        let has_new_names = local_names.count() + 1 > stored.common;
-        if self.has_content && (has_new_names || writer.key().is_some()) {
-            self.result.notices.extend(stored.key_notice);
         }
 
         let mut double_names = stored.double_names.found;
@@ -151,11 +144,56 @@ impl Comparing<'_> {
         {
             return Err(refuse_exchange(encrypted));
         }
+        // The folder's own entry is a local one too.
+        let has_new_names = self.local_names(&folder.prefix).count() + 1 > stored.common;
+        if let Some(file) = &stored.with_other_key
+            && self.has_content
+            && (has_new_names || writer.key().is_some())
+        {
+            self.result.notices.push(transfer.key_notice(file)?);
+        }
+        self.set_emptied_aside(&mut stored.extra);
         if !options.dry_run && options.max_delete.is_none() {
             transfer.confirm_deletion(id, &stored.extra, stored.files)?;
         }
         self.result.extra.append(&mut stored.extra);
         Ok(())
+    }
+
+    /// Returns the paths of the local entries in a folder.
+    fn local_names<'s>(&'s self, prefix: &'s str) -> impl Iterator<Item = &'s str> {
+        let later = self
+            .local_ids
+            .range::<str, _>((Bound::Excluded(prefix), Bound::Unbounded));
+        later.map_while(move |id| id.strip_prefix(prefix))
+    }
+
+    /// Returns true if a local folder looks like a mount point without its disk.
+    fn is_locally_empty(&self, prefix: &str) -> bool {
+        // A new disk has this folder.
+        self.local_ids.contains(prefix) && self.local_names(prefix).all(|name| name == "lost+found/")
+    }
+
+    /// Takes the files of the subfolders that have become empty out of the deletions.
+    fn set_emptied_aside(&mut self, extra: &mut Vec<Entry>) {
+        let mut by_folder = BTreeMap::<String, Vec<Entry>>::new();
+        for entry in std::mem::take(extra) {
+            let mut folders = entry.id.match_indices('/').map(|(slash, _)| &entry.id[..=slash]);
+            match folders
+                .find(|folder| self.is_locally_empty(folder))
+                .map(str::to_owned)
+            {
+                Some(folder) => by_folder.entry(folder).or_default().push(entry),
+                None => extra.push(entry),
+            }
+        }
+        for (folder, entries) in by_folder {
+            if count_files(&entries) == 0 {
+                extra.extend(entries);
+            } else {
+                self.result.emptied.insert(folder, entries);
+            }
+        }
     }
 
     /// Decides whether a stored entry is compared with a local one, is deleted, or stays.
@@ -169,8 +207,12 @@ impl Comparing<'_> {
         let options = &self.writer.options;
         stored.files += usize::from(Kind::of(file.attributes.as_ref()) != Kind::Folder);
         stored.double_names.add(&file.file_id);
-        if self.writer.compares_keys && stored.key_notice.is_none() && !folder.spares(&file.file_id) {
-            stored.key_notice = self.writer.transfer.key_notice(&file);
+        if self.writer.compares_keys
+            && stored.with_other_key.is_none()
+            && !folder.spares(&file.file_id)
+            && self.writer.transfer.lacks_key_of(&file)
+        {
+            stored.with_other_key = Some(file.clone());
         }
         if self.local_ids.contains(file.file_id.as_str()) {
             stored.common += 1;
@@ -308,12 +350,15 @@ pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<C
     result.notices.extend(look_alikes.notices());
 
     // A folder with a spared file keeps its mode.
-    result.extra.retain(|entry| {
+    let is_deleted = |entry: &Entry| {
         let mut later = staying
             .ids
             .range::<str, _>((Bound::Excluded(entry.id.as_str()), Bound::Unbounded));
         !entry.id.ends_with('/') || later.next().is_none_or(|next| !next.starts_with(&entry.id))
-    });
+    };
+    for entries in result.emptied.values_mut().chain([&mut result.extra]) {
+        entries.retain(is_deleted);
+    }
     // A write does not make an existing clash worse.
     staying.ids.retain(|id| !double_names.contains(id));
     let mut conflicts = BTreeMap::new();
@@ -336,7 +381,7 @@ pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<C
     Ok(result)
 }
 
-/// Returns a notice for each encrypted folder that gets a new file or folder without its key.
+/// Returns a notice for each encrypted folder that gets a new file or folder with another key. Refuses plain ones.
 async fn key_notices(transfer: &Transfer, named: &[String]) -> Result<Vec<String>, ClientError> {
     let mut folders = BTreeSet::new();
     for id in named {

@@ -7,15 +7,15 @@ mod pipe;
 mod pipeline;
 mod single;
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use serde::Serialize;
 use zephyrfs_api_client::ClientError;
 
-use crate::catalog::folders::count_files;
+use crate::catalog::folders::{Entry, count_files};
 use crate::put::options::StoreOptions;
 use crate::put::source::LocalFile;
 use crate::put::writer::Writer;
@@ -127,7 +127,8 @@ impl Files {
         let writer = Writer::new(self, options, None).await?;
         let transfer = &writer.transfer;
         let Comparison {
-            extra,
+            mut extra,
+            emptied,
             healthy,
             clashes,
             notices,
@@ -138,13 +139,14 @@ impl Files {
             ..Report::default()
         };
         check_deletions(count_files(&extra), options, &mut report)?;
+        let unconfirmed = confirm_emptied(emptied, &mut extra, options);
         for path in &local.skipped {
             report.add(path.display().to_string(), 0, Outcome::Skipped);
         }
 
         transfer.start(local.files.iter().map(|file| file.size).sum());
         Box::pin(pipeline::store_all(&writer, local.files, &healthy, &mut report)).await;
-        report.sent = writer.sent.load(Ordering::Relaxed);
+        writer.sum_up(&mut report);
 
         let mut failures = report.failures.iter();
         if failures.all(|(path, error)| has_vanished(path.as_ref(), error, &local.folders)) {
@@ -155,6 +157,7 @@ impl Files {
         }
         // These say nothing about the local files, so they do not prevent the deletions.
         report.failures.extend(clashes);
+        report.failures.extend(unconfirmed);
         Ok(report.sorted())
     }
 }
@@ -171,6 +174,29 @@ fn check_deletions(count: usize, options: &StoreOptions, report: &mut Report) ->
         report.notices.push(refusal);
     }
     Ok(())
+}
+
+/// Adds the files of the subfolders that have become empty to the deletions, if the limit covers them all. Otherwise they stay, and
+/// each subfolder is a failure.
+fn confirm_emptied(
+    emptied: BTreeMap<String, Vec<Entry>>,
+    extra: &mut Vec<Entry>,
+    options: &StoreOptions,
+) -> Vec<(String, ClientError)> {
+    let in_emptied: usize = emptied.values().map(|entries| count_files(entries)).sum();
+    let total = count_files(extra) + in_emptied;
+    if options.max_delete.is_some_and(|max| total <= max) {
+        extra.extend(emptied.into_values().flatten());
+        return Vec::new();
+    }
+    let refuse = |folder: String| {
+        let reason = format!(
+            "{folder} is empty on this machine, as if its disk were not mounted, so its stored files were kept; \
+             to delete them, repeat the command with --max-delete {total}"
+        );
+        (folder, ClientError::Refused(reason))
+    };
+    emptied.into_keys().map(refuse).collect()
 }
 
 /// Returns true if a file of a folder was deleted after it had been found. Its stored version stays. Unlike other failures, this

@@ -1,8 +1,6 @@
 //! Stores a pipe, or any other reader.
 
-use std::sync::atomic::Ordering;
-
-use tokio::io::AsyncRead;
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, BufReader};
 use zephyrfs_api_client::ClientError;
 
 use super::local_files::LocalFiles;
@@ -78,7 +76,8 @@ impl LocalFiles {
 }
 
 impl Files {
-    /// Stores all that a reader yields. The file appears only once the reader has ended without an error.
+    /// Stores all that a reader yields. The file appears only once the reader has ended without an error. An empty input
+    /// replaces no content, unless the options allow that.
     ///
     /// It holds two segments of 16 MiB. A temporary file takes larger chunks, and the whole input in a dry run.
     ///
@@ -93,6 +92,28 @@ impl Files {
         let writer = Writer::new(self, options, Some(id)).await?;
         if writer.options.keep_encrypted {
             writer.transfer.require_plain(id).await?;
+        }
+        let mut report = Report::default();
+        if writer.compares_keys
+            && !options.dry_run
+            && let Some(folder) = folder_of(id)
+        {
+            report
+                .notices
+                .extend(writer.transfer.key_notice_for(folder).await?);
+        }
+        let mut reader = BufReader::new(reader);
+        let start = reader.fill_buf().await;
+        let is_empty = start
+            .map_err(|error| ClientError::io("read the input", error))?
+            .is_empty();
+        if is_empty && !options.allow_empty {
+            let replaced = writer.transfer.replaced_file(id).await?;
+            if replaced.is_some_and(|file| file.file_size > 0) {
+                return Err(ClientError::Refused(format!(
+                    "the input is empty, as if its producer had failed, so {id} keeps its content; add --allow-empty to replace it"
+                )));
+            }
         }
         let budget = Budget::new(BudgetSizes::PIPE_INPUT);
         let mut pipe = Pipe {
@@ -113,14 +134,6 @@ impl Files {
             budget,
             attributes: None,
         };
-        let mut report = Report::default();
-        if stream.writer.compares_keys
-            && let Some(folder) = folder_of(id)
-        {
-            report
-                .notices
-                .extend(stream.writer.transfer.key_notice_for(folder).await?);
-        }
         match Box::pin(stream.store(&mut pipe, Schedule::Pipe, |_| {})).await {
             Ok(stored) => {
                 report.has_misleading_id = blake3::Hash::from_hex(id).is_ok_and(|named| named != stored.hash);
@@ -128,7 +141,7 @@ impl Files {
             }
             Err(error) => report.failures.push((id.to_owned(), error)),
         }
-        report.sent = stream.writer.sent.load(Ordering::Relaxed);
+        stream.writer.sum_up(&mut report);
         Ok(report)
     }
 }

@@ -6,7 +6,6 @@
 
 use std::collections::HashMap;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
@@ -93,7 +92,7 @@ pub(super) async fn complete(writer: &Writer, mut upload: Upload<'_>) -> Report 
         Err(error) => Err(error),
     };
     pipeline.finish(upload, commit).await;
-    report.sent = writer.sent.load(Ordering::Relaxed);
+    writer.sum_up(&mut report);
     report
 }
 

@@ -418,7 +418,7 @@ async fn decommission_needs_only_as_many_nodes_as_the_chunks() {
     let replica = start().await;
     replica.register_nodes(&["n1", "n2"]).await;
     replica
-        .post("/api/v1/policies", json!({"prefix": "few", "copies": 2}))
+        .post("/api/v1/policies", json!({"prefix": "few*", "copies": 2}))
         .await;
     let chunks: Vec<String> = (0..2_500).map(|number| format!("c{number}")).collect();
     let chunks: Vec<&str> = chunks.iter().map(String::as_str).collect();

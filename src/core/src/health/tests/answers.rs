@@ -181,8 +181,15 @@ fn answer_about_uploads_follows_placement() {
         ),
         (
             healthy().fill_levels([10, 10, 99]),
-            Limited,
-            "yes: only 2 of 3 copies fit",
+            Bad,
+            "no: space on 2 nodes, but an upload needs 3",
+        ),
+        (
+            healthy()
+                .fill_levels([10, 10, 99])
+                .with(|scene| scene.policy_copies = [4].into()),
+            Bad,
+            "no: space on 2 nodes, but an upload needs 3; only 2 of 4 copies fit",
         ),
         (
             healthy().only_nodes(full_zone),
@@ -192,7 +199,7 @@ fn answer_about_uploads_follows_placement() {
         (
             healthy().fill_levels([10, 99, 99]),
             Bad,
-            "no: space on 1 node, but an upload needs 2",
+            "no: space on 1 node, but an upload needs 3",
         ),
         (
             healthy().fill_levels([10]),

@@ -36,6 +36,7 @@ struct Scene {
     database_problem: Option<&'static str>,
     replicas_differ: bool,
     expiring_certificates: Vec<String>,
+    wide_prefixes: Vec<String>,
     directory: Directory,
     later_nodes: Vec<NodeId>,
 }
@@ -61,6 +62,7 @@ fn healthy() -> Scene {
         database_problem: None,
         replicas_differ: false,
         expiring_certificates: Vec::new(),
+        wide_prefixes: Vec::new(),
         directory: Directory::default(),
         later_nodes: Vec::new(),
     };
@@ -153,6 +155,7 @@ impl Scene {
             later_nodes: &self.later_nodes,
             database_problem: self.database_problem,
             replicas_differ: self.replicas_differ,
+            wide_prefixes: &self.wide_prefixes,
             expiring_certificates: &self.expiring_certificates,
         })
     }

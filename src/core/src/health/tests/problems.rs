@@ -118,6 +118,10 @@ fn rows_of_the_cluster() -> Vec<Row> {
         ),
         row(upgraded(WEEK), []),
         row(
+            healthy().with(|scene| scene.wide_prefixes = vec!["policy ana*".to_owned()]),
+            ["wide_prefixes, 1: Prefixes also cover files beside the folder of their name: policy ana*"],
+        ),
+        row(
             healthy()
                 .node(store("a").capability("certificate-expiry", "in 2 days"))
                 .node(store("b").capability("certificate-expiry", "in 2 days").drained())

@@ -39,6 +39,7 @@ impl Problem {
             }
             Details::Links(links) => describe_links(links.iter()).join("; "),
             Details::Certificates(certificates) => first_names(certificates),
+            Details::Prefixes(prefixes) => prefixes.join(", "),
             Details::Database(reason) => reason.clone(),
             Details::Space { space, wanted } => describe_space(*space, *wanted),
             Details::NoSpace(nodes) => format!("no space on {}", first_names(nodes)),
@@ -133,6 +134,7 @@ impl ProblemKind {
             Self::DeletionsOnHold => {
                 "The cluster was recovered, so trimming, expiry and garbage collection wait"
             }
+            Self::WidePrefixes => "Prefixes also cover files beside the folder of their name",
             Self::NodeCaDiffers => "Replicas have another node CA than the cluster, and are not ready",
             Self::NodesBehind => "Storage nodes have not learned the current replicas or CAs",
             Self::RecoveryKeysDiffer => "The replicas have different recovery keys",
@@ -250,6 +252,10 @@ impl ProblemKind {
             Self::DeletionsOnHold => {
                 "Repeat the revocations, policies and settings that the backup lacks. Then run `coordinator \
                  deletions keep`, or `approve` to delete unknown chunks too."
+            }
+            Self::WidePrefixes => {
+                "Replace each token, and revoke the old one. Set each policy for NAME/, and remove the old one. If the \
+                 prefix is intended, create the token or set the policy again with 'NAME*'. This is checked once a minute."
             }
             Self::NodeCaDiffers => {
                 "Copy tls.node_ca_file and tls.node_ca_key_file from cluster/ca or from another replica."

@@ -69,7 +69,7 @@ impl Call {
         let change = SetPolicyRequest {
             prefix: prefix.to_owned(),
             expire_after: Some(days.map(|days| format!("{days}d")).unwrap_or_default()),
-            is_lifecycle_rule: days.is_some(),
+            is_lifecycle_rule: true,
             dry_run,
             ..SetPolicyRequest::default()
         };

@@ -1,6 +1,6 @@
 // The user: signing in and out, rights and quota.
 
-import { credentials, post, read } from "./api.js";
+import { credentials, firstItem, post, read } from "./api.js";
 import { escaped, size } from "./format.js";
 import { childOf } from "./names.js";
 import { box, button, choose, copyable, dialog, element, errorLine, field, paragraph, time } from "./parts.js";
@@ -14,9 +14,11 @@ export const account = {
   readable: [],
   /** @type {string[]} */
   writable: [],
+  /** Files for which the user has the same rights as for the folder of that name. @type {string[]} */
+  named_files: [],
   /** In seconds; null if the coordinator is too old to say it. @type {number | null} */
   keep_deleted: null,
-  /** @type {{prefix: string, quota: number, used: number, keep_deleted: number | null}[]} */
+  /** @type {{prefix: string, includes_file: boolean, quota: number, used: number, keep_deleted: number | null}[]} */
   policies: [],
   has_access_keys: false,
   /** The time of the gateway minus that of this browser, in milliseconds. */
@@ -27,6 +29,15 @@ export async function loadAccount() {
   const answer = await read("account");
   Object.assign(account, answer, { clockOffset: answer.now * 1000 - Date.now() });
   account.policies.sort((one, other) => other.prefix.length - one.prefix.length);
+  await Promise.all(account.named_files.map(offerFileIfStored));
+}
+
+/** A name stands for a folder, unless a file has it. @param {string} id */
+async function offerFileIfStored(id) {
+  if (!(await firstItem("folder", { prefix: id, exact: true }))) return;
+  const asFile = (/** @type {string} */ prefix) => (prefix === `${id}/` ? id : prefix);
+  account.readable = account.readable.map(asFile);
+  account.writable = account.writable.map(asFile);
 }
 
 export const now = () => Date.now() + account.clockOffset;
@@ -51,7 +62,10 @@ export function ownSubfolders(folder) {
 
 /** Returns the seconds for which a deleted file can be restored; infinity if that is not known. @param {string} id */
 export function keptFor(id) {
-  const policy = account.policies.find(({ prefix, keep_deleted }) => keep_deleted !== null && id.startsWith(prefix));
+  const policy = account.policies.find(
+    ({ prefix, includes_file, keep_deleted }) =>
+      keep_deleted !== null && (includes_file ? `${id}/` : id).startsWith(prefix),
+  );
   return policy?.keep_deleted ?? account.keep_deleted ?? Infinity;
 }
 

@@ -25,7 +25,7 @@ import {
 
 /** @typedef {import("./api.js").Entry} Entry */
 
-/** Policies for single files are rare, so only this many files of a selection are compared. */
+/** Policies for single files are rare, so the further files of a selection follow the last compared one in their folder. */
 const COMPARED_FILES = 20;
 
 /** @param {Entry[]} entries */
@@ -90,16 +90,25 @@ export async function remove(selection) {
  */
 async function consequences(newIds, entries, taken) {
   const sentences = new Set([await noteOnLinks(entries)]);
+  /** The ids of the selection about whose policies the user is warned. @type {string[]} */
+  const warned = [];
+  /** @type {Map<string, boolean>} */
+  const isWarnedIn = new Map();
   let files = 0;
   for (const [id, to] of newIds) {
     if (isFolder(to) && taken.ids.has(to))
       sentences.add(`There is a folder ${quoted(to)} already. The two will be merged.`);
     files += isFolder(id) ? 0 : 1;
-    if (!isFolder(id) && files > COMPARED_FILES) continue;
+    if (!isFolder(id) && files > COMPARED_FILES && isWarnedIn.has(parentOf(id))) {
+      if (isWarnedIn.get(parentOf(id))) warned.push(id);
+      continue;
+    }
     const { changes } = await read("policy-changes", { id, to });
+    if (!isFolder(id)) isWarnedIn.set(parentOf(id), changes.length > 0);
+    if (changes.length) warned.push(id);
     for (const change of changes) sentences.add(`Other rules apply there: ${escaped(change)}.`);
   }
-  return [...sentences].filter(Boolean);
+  return { sentences: [...sentences].filter(Boolean), warned };
 }
 
 /**
@@ -131,10 +140,10 @@ async function relocate(selection, folder, newIdOf, isRenaming = false) {
     }
     const taken = new Taken(await entriesAround(folder, wanted), folder, new Set(entries.map(({ id }) => id)));
     const newIds = new Map(moving.map(({ id }) => [id, newIdOf(id)]));
-    return { entries, wanted, taken, sentences: await consequences(newIds, entries, taken) };
+    return { entries, wanted, taken, ...(await consequences(newIds, entries, taken)) };
   });
   if (!survey) return false;
-  const { entries, wanted, taken, sentences } = survey;
+  const { entries, wanted, taken, sentences, warned } = survey;
   const warnings = sentences.map((sentence) => paragraph(sentence));
   const question = `${isRenaming ? "Rename" : "Move"} ${subject(moving)}?`;
   if (warnings.length && !(await choose(question, warnings, ["Continue"]))) return false;
@@ -144,11 +153,13 @@ async function relocate(selection, folder, newIdOf, isRenaming = false) {
   const plan = taken.plan(wanted, choice);
   const moves = entries.flatMap(({ id, wanted }) => {
     const step = plan.get(wanted);
-    return step ? [{ id, ...step }] : [];
+    // The coordinator refuses a loss of protection that the user has not accepted.
+    const allow_weaker_policy = warned.some((top) => (isFolder(top) ? id.startsWith(top) : id === top));
+    return step ? [{ id, ...step, allow_weaker_policy }] : [];
   });
   /** @param {typeof moves} done */
   const moveBack = (done) =>
-    changeAll(["Putting back", "Put back"], done, ({ id, to }) => post("move", { id: to, to: id }));
+    changeAll(["Putting back", "Put back"], done, ({ id, to }) => post("move", { id: to, to: id, allow_weaker_policy: true }));
   // Moving back would not bring back a replaced file, or the entry of a merged folder.
   const isReversible = moves.every(({ to }) => !taken.ids.has(to));
   await changeAll(

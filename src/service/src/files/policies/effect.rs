@@ -194,7 +194,7 @@ impl Files {
             estimate.impossible = obstacle.is_some().then_some(layout);
             estimate.effect.notes = self.notes_about(layout, obstacle).await?;
         }
-        for (stage, prefix) in super::places(prefix) {
+        for (stage, prefix) in super::places(&new.policies, prefix) {
             let mut scan = self.base.scan_files((stage, &prefix), freshness, None);
             while let Some(mut page) = scan.next_page().await? {
                 for (id, row) in &page {

@@ -2,6 +2,7 @@
 
 mod coding;
 mod effect;
+mod prefix;
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{Policies, PolicySettings, Publicity};
+use zephyrfs_core::row::{Coverage, Policies, PolicySettings, Publicity};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, View};
 use zephyrfs_proto::coordinator as wire;
@@ -32,6 +33,8 @@ const APPLY_TIME: Duration = Duration::from_secs(2);
 pub struct PolicyDetails {
     /// Start of the ids of its files.
     pub prefix: String,
+    /// It also covers the file that has the name of this folder.
+    pub includes_file: bool,
     /// Settings.
     pub settings: PolicySettings,
     /// Number and size of the files that count for its quota.
@@ -57,6 +60,7 @@ fn details(policies: &Policies, prefix: &str) -> Option<PolicyDetails> {
     let row = policies.0.get(prefix).filter(|row| !row.is_removed())?;
     Some(PolicyDetails {
         prefix: prefix.to_owned(),
+        includes_file: row.coverage == Coverage::Name,
         settings: row.settings,
         usage: policies.usage(prefix),
         is_pending: row.pending.is_some(),
@@ -68,7 +72,7 @@ fn details(policies: &Policies, prefix: &str) -> Option<PolicyDetails> {
 /// A policy around the caller's prefixes governs the caller's own files, so its settings are visible: a client needs them to warn
 /// before a move. Its quota and usage concern the files of others too, and stay hidden.
 fn visible_to(scope: &Scope, policy: PolicyDetails) -> Option<PolicyDetails> {
-    if scope.shows(&policy.prefix) {
+    if scope.shows_all(&policy.prefix) {
         return Some(policy);
     }
     let spellings = Policies::spellings(&policy.prefix);
@@ -88,8 +92,9 @@ fn visible_to(scope: &Scope, policy: PolicyDetails) -> Option<PolicyDetails> {
 }
 
 /// Returns where the files of a policy are.
-fn places(prefix: &str) -> Vec<(Stage, String)> {
-    Policies::searched_starts(prefix)
+fn places(policies: &Policies, prefix: &str) -> Vec<(Stage, String)> {
+    policies
+        .searched_starts(prefix)
         .into_iter()
         .flat_map(|prefix| Stage::ALL.map(|stage| (stage, prefix.clone())))
         .collect()
@@ -138,8 +143,12 @@ impl Files {
                 .finish()
         })?;
         let old = self.rules(Freshness::default(), deadline).await?;
-        let prefix = old.value.policies.spelling_of(&change.prefix);
-        change.prefix.clone_from(&prefix);
+        prefix::resolve(
+            &mut change,
+            &old.value.policies,
+            self.base.rules_context().records_coverage(),
+        )?;
+        let prefix = change.prefix.clone();
         let new = change.changed(self.base.ids.request(), &old.value, &self.base.rules_context());
         if let Ok(new) = &new
             && (change.copies.flatten().is_some() || change.data_shards.flatten().is_some())
@@ -287,7 +296,7 @@ impl Files {
             self.base
                 .propose_internal(Command::ApplyPolicies(ApplyPolicies { files, finished }))
         };
-        for (stage, prefix) in places(prefix) {
+        for (stage, prefix) in places(&policies.value, prefix) {
             let mut scan = self
                 .base
                 .scan_files((stage, &prefix), local_at(policies.index), until);

@@ -6,7 +6,9 @@ use std::time::Duration;
 use zephyrfs_core::command::ChangePolicy;
 use zephyrfs_core::id::is_hash;
 use zephyrfs_core::row::capability::CHUNKS_HTTP;
-use zephyrfs_core::row::{Attributes, FileKind, MAX_DATA_SHARDS, Metadata, Publicity, content_size};
+use zephyrfs_core::row::{
+    Attributes, Coverage, FileKind, MAX_DATA_SHARDS, Metadata, Publicity, content_size,
+};
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
@@ -172,16 +174,9 @@ pub(crate) fn metadata(
     Ok((metadata != Metadata::default()).then(|| Box::new(metadata)))
 }
 
-/// Validates the setting `public`. Without a final slash, `photos` would also publish `photos-private/`.
-fn publicity(name: &str, prefix: &str) -> Result<Option<Publicity>, ServiceError> {
-    let is_folder = prefix.ends_with('/') && !prefix.trim_matches('/').is_empty();
+fn publicity(name: &str) -> Result<Option<Publicity>, ServiceError> {
     match Publicity::named(name) {
-        None if name.is_empty() => Ok(None),
-        None => invalid("public", "must be on, including-encrypted or off"),
-        Some(value) if value != Publicity::Off && !is_folder => invalid(
-            "prefix",
-            "only a folder can be public; name one, and end it with a slash",
-        ),
+        None if !name.is_empty() => invalid("public", "must be on, including-encrypted or off"),
         value => Ok(value),
     }
 }
@@ -245,8 +240,9 @@ pub(crate) fn policy_change(
         Some(_) => return invalid("data_shards", format!("must be at most {MAX_DATA_SHARDS}")),
     };
     Ok(ChangePolicy {
+        coverage: Coverage::Start,
         data_shards,
-        public: public.map(|name| publicity(&name, &prefix)).transpose()?,
+        public: public.map(|name| publicity(&name)).transpose()?,
         is_lifecycle_rule,
         prefix: plain_text("prefix", prefix, limits.for_files().max_id_length)?,
         copies: requested.map(|copies| Some(copies).filter(|copies| *copies > 0)),

@@ -8,7 +8,7 @@ import { itemsOf } from "../paging.js";
 import { state } from "../state.js";
 import { formButton, InvalidInput, parseFolder, parseSize, secret } from "./form.js";
 import { actionButton, detailsLink } from "./parts.js";
-import { editFolder } from "./policies.js";
+import { editFolder, startOf } from "./policies.js";
 
 /**
  * @typedef {import("../types.d.ts").TokenRecord} Token
@@ -53,7 +53,7 @@ async function createLink({ name, role, prefixes }, address) {
 /** Says who and what is in a folder already. @param {string} folder @param {Token[]} tokens */
 async function overlaps(folder, tokens) {
   const isNear = (/** @type {string} */ prefix) => prefix.startsWith(folder) || folder.startsWith(prefix);
-  const others = [...new Set(tokens.filter(({ prefixes }) => prefixes.some(isNear)).map(({ name }) => name))];
+  const others = [...new Set(tokens.filter(({ prefixes }) => prefixes.map(startOf).some(isNear)).map(({ name }) => name))];
   const items = await itemsOf((page_token) => read(["files"], { prefix: folder, page_token }), 1);
   return [
     others.length ? `This folder will be shared with ${names(others)}.` : "",
@@ -151,7 +151,7 @@ function person(token, users, policies) {
   const number = namesakes.length > 1 ? `sign-in ${namesakes.indexOf(token) + 1} of ${namesakes.length}, ` : "";
   const [folder, ...otherFolders] = token.prefixes;
   const places = token.prefixes.map((prefix) => {
-    const policy = policies.find((one) => one.prefix === prefix && one.quota > 0);
+    const policy = policies.find((one) => one.prefix === startOf(prefix) && one.quota > 0);
     return escaped(prefix) + (policy ? ` (${size(policy.used_bytes)} of ${size(policy.quota)})` : "");
   });
   return html`<li>

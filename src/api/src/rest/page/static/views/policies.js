@@ -24,8 +24,23 @@ const PUBLIC = {
 /** A request with these values clears all settings. */
 const UNSET = { quota: 0, copies: 0, data_shards: 0, keep_deleted: "", expire_after: "", encryption: "", public: "" };
 
+/** Returns the prefix of a policy as an operator writes it. @param {Policy} policy */
+function written({ prefix, includes_file }) {
+  if (includes_file) return prefix.slice(0, -1);
+  return prefix === "" || prefix.endsWith("/") ? prefix : `${prefix}*`;
+}
+
+/** Returns the start of the ids below a written prefix. @param {string} prefix */
+export function startOf(prefix) {
+  if (prefix.endsWith("*")) return prefix.slice(0, -1);
+  return prefix.endsWith("/") ? prefix : `${prefix}/`;
+}
+
+/** @param {string} typed */
+const parsePrefix = (typed) => (typed === "/" || typed.endsWith("*") ? typed : parseFolder(typed));
+
 /** @param {string} prefix */
-const titleOf = (prefix) => (["", "/"].includes(prefix) ? "all files" : escaped(prefix));
+const titleOf = (prefix) => (["", "/", "*"].includes(prefix) ? "all files" : escaped(prefix));
 
 /** @param {Settings} policy */
 function summary({ quota, used_bytes, copies, data_shards, keep_deleted, expire_after, encryption, public: access }) {
@@ -97,7 +112,7 @@ function edit(policy) {
     isRequired: true,
   };
   return {
-    title: policy ? `Policy for ${titleOf(policy.prefix)}` : "Add a policy",
+    title: policy ? `Policy for ${titleOf(written(policy))}` : "Add a policy",
     content: html`<p class="note">For an empty field, the setting of the folder above applies, or else the default.</p>`,
     button: "Show the effect",
     fields: [
@@ -140,30 +155,31 @@ function edit(policy) {
       };
       const changes = differences(wanted, old);
       if (!Object.keys(changes).length) throw new InvalidInput("Change at least one setting.");
-      return confirm(policy?.prefix ?? (value("folder") === "/" ? "/" : parseFolder(value("folder"))), changes);
+      return confirm(policy ? written(policy) : parsePrefix(value("folder")), changes);
     },
   };
 }
 
 /** Edits the policy of a folder, which may have none yet. @param {string} prefix @param {Policy[]} all */
 export function editFolder(prefix, all) {
-  const none = { ...UNSET, prefix, files: 0, used_bytes: 0, is_pending: false, is_lifecycle_rule: false };
-  return edit(all.find((policy) => policy.prefix === prefix) ?? none);
+  const place = { prefix: startOf(prefix), includes_file: !/[*/]$/.test(prefix) };
+  const none = { ...UNSET, ...place, files: 0, used_bytes: 0, is_pending: false, is_lifecycle_rule: false };
+  return edit(all.find((policy) => policy.prefix === place.prefix) ?? none);
 }
 
 /** @param {Policy} policy @returns {Step} */
 const removal = (policy) => ({
-  title: `Remove the policy for ${titleOf(policy.prefix)}`,
+  title: `Remove the policy for ${titleOf(written(policy))}`,
   content: html`<p>Now: ${summary(policy)}.</p>`,
   button: "Show the effect",
-  send: () => confirm(policy.prefix, differences(UNSET, policy)),
+  send: () => confirm(written(policy), differences(UNSET, policy)),
 });
 
 /** @param {Policy[]} all */
 export function policies(all) {
   const rows = all.map(
     (policy) => html`<li>
-      <div><strong>${titleOf(policy.prefix)}</strong><small>${summary(policy)}</small></div>
+      <div><strong>${titleOf(written(policy))}</strong><small>${summary(policy)}</small></div>
       <div class="buttons">
         ${formButton("Edit", () => edit(policy), policy.prefix)} ${formButton("Remove", () => removal(policy), policy.prefix)}
       </div>
