@@ -4,7 +4,6 @@ use std::fmt::Display;
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use clap::Parser as _;
 use serde::Serialize;
 use zephyrfs_fleet::cli::output::Output;
 use zephyrfs_fleet::cli::{Cli, Command};
@@ -22,7 +21,8 @@ struct Failure {
 }
 
 fn main() -> ExitCode {
-    let Cli { command, run } = Cli::parse();
+    let parsed = zephyrfs_runtime::home::parse_arguments(std::env::args_os());
+    let Cli { command, run } = parsed.unwrap_or_else(|error| error.exit());
     let built = zephyrfs_runtime::threads::chosen_workers()
         .and_then(|_| tokio::runtime::Builder::new_multi_thread().enable_all().build());
     let runtime = match built {

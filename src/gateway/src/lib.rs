@@ -20,8 +20,9 @@ mod web;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::CommandFactory as _;
 use zephyrfs_client::{CredentialArgs, read_key};
+use zephyrfs_runtime::home;
 use zephyrfs_server::program;
 
 use args::{Args, Tool};
@@ -30,7 +31,8 @@ use server::StartError;
 
 /// Runs the command.
 pub fn main() -> ExitCode {
-    match run(Args::parse()) {
+    let args = home::parse_arguments(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    match run(args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => program::fail_without_log("gateway", &error),
     }

@@ -6,6 +6,7 @@ pub mod clock;
 pub mod direct;
 pub mod duration;
 pub mod files;
+pub mod home;
 pub mod interfaces;
 pub mod json_field;
 pub mod memory;

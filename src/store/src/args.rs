@@ -127,7 +127,7 @@ pub(crate) enum Request {
 /// # Errors
 /// Invalid arguments, `--help` and `--version`.
 pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Request, clap::Error> {
-    let matches = command()
+    let matches = zephyrfs_runtime::home::expand_arguments(command())
         .try_get_matches_from(arguments)
         .map_err(name_variable)
         .map_err(hide_invitation)?;
