@@ -151,7 +151,9 @@ health:
 backup:
   # Directory, relative to data_path unless absolute, or s3://BUCKET/FOLDER (BACKUP_LOCATION).
   location: backups
-  # Interval of scheduled backups, such as 6h; 0s for none (BACKUP_INTERVAL).
+  # Let the leader write backups there (BACKUP_SCHEDULED).
+  scheduled: true
+  # Their interval. With 0s, they come every 6 hours once there are files (BACKUP_INTERVAL).
   interval: 0s
   # Number of scheduled backups to keep (BACKUP_KEEP).
   keep: 7
@@ -161,6 +163,10 @@ backup:
   # recovery_key_file: /etc/zephyrfs/recovery.key
   # Interval of these backups while files change. Above 512 KiB, it grows with their size, up to a day.
   node_interval: 5m
+  # Another tool copies the backups or the PostgreSQL database to another machine (BACKUP_COPIED_ELSEWHERE).
+  copied_elsewhere: false
+  # Raise the data version only after a backup, with which you can return to the previous release (BACKUP_BEFORE_UPGRADE).
+  before_upgrade: true
 
 # TLS on all ports except the health port, see docs/operations/certificates.md.
 tls:

@@ -3584,6 +3584,27 @@ pub struct ReportKnowledgeResponse {
     /// Label of a backup that the node should fetch; empty if there is none.
     #[prost(string, tag = "2")]
     pub backup: ::prost::alloc::string::String,
+    /// An operator checks a recovery, so the node should call ReturnBackup at this replica.
+    #[prost(bool, tag = "3")]
+    pub return_backups: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RehearseRecoveryRequest {
+    /// Number of the call in the last response, if it had one.
+    #[prost(uint64, tag = "1")]
+    pub call: u64,
+    /// The answer to that call.
+    #[prost(message, optional, tag = "2")]
+    pub answer: ::core::option::Option<ReturnBackupResponse>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RehearseRecoveryResponse {
+    /// Number of the call.
+    #[prost(uint64, tag = "1")]
+    pub call: u64,
+    /// The call of a node; missing if none has called.
+    #[prost(message, optional, tag = "2")]
+    pub offer: ::core::option::Option<ReturnBackupRequest>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchBackupRequest {
@@ -5634,7 +5655,8 @@ pub mod coordinator_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Offers a node's backups to `coordinator backup recover`, and sends the parts that it asks for. That command answers
-        /// all other RPCs with UNAVAILABLE and the metadata `recovering`. Replicas refuse this one with FAILED_PRECONDITION.
+        /// all other RPCs with UNAVAILABLE and the metadata `recovering`. Replicas refuse this one with FAILED_PRECONDITION,
+        /// except during a dry run of that command.
         pub async fn return_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::ReturnBackupRequest>,
@@ -5660,6 +5682,37 @@ pub mod coordinator_service_client {
                     GrpcMethod::new(
                         "zephyrfs.coordinator.CoordinatorService",
                         "ReturnBackup",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// For `coordinator backup recover --dry-run`: asks this replica's nodes to return their backups, and passes on their next
+        /// ReturnBackup call. Waits a second for one.
+        pub async fn rehearse_recovery(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RehearseRecoveryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RehearseRecoveryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/RehearseRecovery",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "RehearseRecovery",
                     ),
                 );
             self.inner.unary(req, path, codec).await
@@ -6244,12 +6297,22 @@ pub mod coordinator_service_server {
             tonic::Status,
         >;
         /// Offers a node's backups to `coordinator backup recover`, and sends the parts that it asks for. That command answers
-        /// all other RPCs with UNAVAILABLE and the metadata `recovering`. Replicas refuse this one with FAILED_PRECONDITION.
+        /// all other RPCs with UNAVAILABLE and the metadata `recovering`. Replicas refuse this one with FAILED_PRECONDITION,
+        /// except during a dry run of that command.
         async fn return_backup(
             &self,
             request: tonic::Request<super::ReturnBackupRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReturnBackupResponse>,
+            tonic::Status,
+        >;
+        /// For `coordinator backup recover --dry-run`: asks this replica's nodes to return their backups, and passes on their next
+        /// ReturnBackup call. Waits a second for one.
+        async fn rehearse_recovery(
+            &self,
+            request: tonic::Request<super::RehearseRecoveryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RehearseRecoveryResponse>,
             tonic::Status,
         >;
         /// Server streaming response type for the CompareInventory method.
@@ -9343,6 +9406,55 @@ pub mod coordinator_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReturnBackupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/RehearseRecovery" => {
+                    #[allow(non_camel_case_types)]
+                    struct RehearseRecoverySvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::RehearseRecoveryRequest>
+                    for RehearseRecoverySvc<T> {
+                        type Response = super::RehearseRecoveryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RehearseRecoveryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::rehearse_recovery(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RehearseRecoverySvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -102,6 +102,8 @@ class Launcher:
         self.binaries, self.root, self.stack = binaries, root, stack
         self.environment = {"PATH": os.environ["PATH"], "DATA_PATH": "coordinator", "LOG_FORMAT": "json"}
         self.environment |= dict.fromkeys(["GRPC_PORT", "HTTP_PORT", "METRICS_PORT"], "0")
+        # A scheduled backup would disturb measurements, and could become the latest one.
+        self.environment["BACKUP_INTERVAL"] = "0s"
         if workers := os.environ.get("TOKIO_WORKER_THREADS"):
             self.environment["TOKIO_WORKER_THREADS"] = workers
         self.cgroup: Path | None = None

@@ -5,7 +5,9 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use zephyrfs_tests::{ClusterOptions, ProcessOutput, S3Server, TestCluster, TestNode, run_to_end, until};
+use zephyrfs_tests::{
+    ClusterOptions, PostgresServer, ProcessOutput, S3Server, TestCluster, TestNode, run_to_end, until,
+};
 
 async fn register(node: &TestNode, id: &str) {
     let chunk = json!({"chunk_id": format!("{id}-0"), "hash": id, "size": 1_000, "index": 0});
@@ -109,7 +111,11 @@ async fn backup_on_s3_is_restored_after_a_dry_run() {
         assert!(output.contains("may have deleted the chunks"), "{output}");
         assert_eq!(field(output, "Storage nodes that must register again"), "1: n4");
         assert_eq!(field(output, "Tokens that become invalid"), "1: newer");
-        assert_eq!(field(output, "Revoked tokens that become valid"), "1: old");
+        assert_eq!(field(output, "Revoked tokens that become valid"), "0");
+        assert!(
+            field(output, "Revocations that stay").ends_with("1: token old"),
+            "{output}"
+        );
     }
     let refused = backup(&["restore", name], &variables).await;
     assert_eq!(refused.code, Some(2), "existing data is kept: {refused:?}");
@@ -338,6 +344,126 @@ async fn backups_that_moved_with_the_data_directory_are_restored_as_the_manual_s
     );
     let restored = TestNode::start_at(&data).await;
     assert_eq!(restored.rest().get("/api/v1/files/kept").await.status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_begin_with_the_first_file_by_default() {
+    // An empty variable counts as unset.
+    let node = TestNode::start_with(&[("BACKUP_INTERVAL", "")], &[]).await;
+    let metrics = async || {
+        let url = format!("{}/metrics", node.health().base());
+        let response = node.health().http().get(url).send().await.unwrap();
+        response.text().await.unwrap()
+    };
+    node.register_nodes(3).await;
+    assert!(!metrics().await.contains("coordinator_backup_interval_seconds"));
+    register(&node, "first").await;
+    until("there is a backup", async || node.events("Backup written").pop()).await;
+    let listed = list(&[("DATA_PATH", node.data().to_str().unwrap())]).await;
+    assert_eq!(
+        (&listed[0]["is_scheduled"], &listed[0]["files"]),
+        (&json!(true), &json!(1))
+    );
+    assert!(
+        metrics()
+            .await
+            .contains("coordinator_backup_interval_seconds 21600")
+    );
+}
+
+async fn token_names(node: &TestNode) -> Vec<String> {
+    let listed = node.rest().get("/api/v1/tokens").await.body;
+    let tokens = listed["items"].as_array().unwrap().iter();
+    tokens
+        .map(|token| token["name"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+/// Writes a backup with a file and two tokens, and then revokes one. Returns a moment before the backup, and one after it.
+async fn back_up_and_revoke(node: &TestNode) -> [String; 2] {
+    let moment = async || {
+        until("the history has begun", async || {
+            let listed = node.rest().get("/api/v1/folder?at=0s").await;
+            Some(listed.body["at"].as_str()?.to_owned())
+        })
+        .await
+    };
+    node.register_nodes(3).await;
+    register(node, "kept").await;
+    create_token(node, "valid").await;
+    let leaked = create_token(node, "leaked").await;
+    let before = moment().await;
+    succeeded(&backup(&["create"], &[("COORDINATOR_ENDPOINT", node.rest().base())]).await);
+    let path = format!("/api/v1/tokens/{leaked}");
+    assert_eq!(node.rest().send("DELETE", &path, None).await.unwrap().status, 200);
+    [before, moment().await]
+}
+
+async fn assert_history_and_revocation_are_kept(node: &TestNode, [before, after]: &[String; 2]) {
+    assert_eq!(token_names(node).await, ["valid"]);
+    let listed = until("the history is known", async || {
+        let listed = node.rest().get(&format!("/api/v1/folder?at={before}")).await;
+        (listed.status == 200).then_some(listed.body)
+    })
+    .await;
+    assert_eq!(listed["items"].as_array().unwrap().len(), 1, "{listed}");
+    let lost = node.rest().get(&format!("/api/v1/folder?at={after}")).await;
+    assert_eq!(lost.status, 410, "{lost:?}");
+    assert!(lost.body.to_string().contains("were lost"), "{lost:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_keeps_the_history_and_the_revocations_of_the_replaced_data() {
+    let root = TempDir::new().unwrap();
+    let [data, location] = ["data", "backups"].map(|name| root.path().join(name));
+    let variables = [
+        ("DATA_PATH", data.to_str().unwrap()),
+        ("BACKUP_LOCATION", location.to_str().unwrap()),
+    ];
+    let mut node = TestNode::start_with(&variables, &[]).await;
+    let moments = back_up_and_revoke(&node).await;
+    assert_eq!(node.stop().await, Some(0));
+
+    std::fs::rename(&data, root.path().join("data.old")).unwrap();
+    let restored = backup(&["restore", "latest"], &variables).await;
+    assert!(succeeded(&restored).contains("token leaked"), "{restored:?}");
+    let mut node = TestNode::start_with(&variables, &[]).await;
+    assert_history_and_revocation_are_kept(&node, &moments).await;
+    assert_eq!(node.stop().await, Some(0));
+
+    std::fs::remove_dir_all(&data).unwrap();
+    succeeded(&backup(&["restore", "latest", "--undo-revocations"], &variables).await);
+    let node = TestNode::start_with(&variables, &[]).await;
+    assert_eq!(token_names(&node).await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn restore_keeps_the_history_and_the_revocations_of_the_replaced_database() {
+    let server = PostgresServer::start(&[]);
+    let [old, new] = ["old", "new"].map(|name| server.url(name));
+    let location = TempDir::new().unwrap();
+    let place = ("BACKUP_LOCATION", location.path().to_str().unwrap());
+    let mut node = TestNode::start_with(&[place, ("DATABASE_URL", &old)], &[]).await;
+    let moments = back_up_and_revoke(&node).await;
+    assert_eq!(node.stop().await, Some(0));
+
+    let variables = [place, ("DATABASE_URL", new.as_str())];
+    succeeded(&backup(&["restore", "latest"], &variables).await);
+    let node = TestNode::start_with(&variables, &[]).await;
+    assert_history_and_revocation_are_kept(&node, &moments).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tilde_in_an_option_or_a_variable_is_the_home_directory() {
+    let home = TempDir::new().unwrap();
+    let place = ("HOME", home.path().to_str().unwrap());
+    succeeded(&run_to_end("coordinator", &["key", "create", "~/new.key"], &[place]).await);
+    assert!(home.path().join("new.key").exists());
+    for (program, variable) in [("store", "STORE_DATA"), ("gateway", "COORDINATOR_CA_FILE")] {
+        let refused = run_to_end(program, &[], &[(variable, "~/path"), ("HOME", "")]).await;
+        assert!(refused.stderr.contains("HOME does not name one"), "{refused:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

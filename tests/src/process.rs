@@ -83,6 +83,9 @@ fn coordinator(data: &Path, launch: &LaunchOptions) -> Command {
             ("LOG_FORMAT", "json"),
             // No load balancer has to notice that a coordinator stops.
             ("SHUTDOWN_DELAY", "0s"),
+            // Tests write the backups that they count, and their clusters need none that survives.
+            ("BACKUP_INTERVAL", "0s"),
+            ("BACKUP_COPIED_ELSEWHERE", "true"),
         ])
         .envs(launch.environment.iter().map(|(name, value)| (name, value)))
         .current_dir(data);

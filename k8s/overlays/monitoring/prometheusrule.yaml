@@ -130,7 +130,7 @@ spec:
             summary: "{{ $value }} chunks have too few copies, and repair has not caught up."
             runbook: docs/operations/alerts.md#coordinatorunderreplicated
         - alert: CoordinatorNeedsOperator
-          expr: coordinator_problems{severity="warning", kind!~"nodes_dead|under_replicated"} > 0 or coordinator_problems{kind="database_refuses_writes"} > 0
+          expr: coordinator_problems{severity="warning", kind!~"nodes_dead|under_replicated|no_surviving_backup"} > 0 or coordinator_problems{kind="database_refuses_writes"} > 0
           for: 15m
           labels: {severity: warning}
           annotations:

@@ -16,7 +16,7 @@ use openraft::type_config::AsyncRuntime;
 use redb::Database;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::{ChunkId, FileId};
-use zephyrfs_core::row::{ChunkRow, ClusterRow, FileRow, Row};
+use zephyrfs_core::row::{ChunkRow, ClusterRow, FileRow, Row, Timeline};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{DumpDigest, Dumper, Mutation, ReadSet};
@@ -57,6 +57,7 @@ pub struct Importer {
     pending: Vec<Mutation>,
     added: u64,
     latest: Timestamp,
+    timeline: Option<Timeline>,
     // Dropped after the databases, because it deletes their files.
     temporary: TemporaryFiles,
     log: NewLog,
@@ -132,6 +133,7 @@ impl Importer {
             pending: Vec::new(),
             added: 0,
             latest: Timestamp::EPOCH,
+            timeline: None,
             temporary,
             log,
         })
@@ -170,6 +172,11 @@ impl Importer {
         };
         self.pending.push(mutation);
         self.write_pending(1_000)
+    }
+
+    /// Continues the history of the dump. Without one, it begins again.
+    pub fn set_timeline(&mut self, timeline: Option<Timeline>) {
+        self.timeline = timeline;
     }
 
     fn staging(&mut self) -> Result<&mut StagingWriter, StoreError> {
@@ -355,7 +362,7 @@ impl Importer {
         header.last_time = self.latest;
         header.raise_version(Version::NEWEST, Version::NEWEST)?;
         // The nodes may have other chunks by now.
-        header.cluster = Some(ClusterRow::default().restored());
+        header.cluster = Some(ClusterRow::default().imported(self.timeline.take(), self.latest));
         self.commit()?;
         let Self {
             state,

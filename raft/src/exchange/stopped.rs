@@ -12,7 +12,7 @@ use openraft::{EntryPayload, TokioRuntime};
 use redb::Database;
 use zephyrfs_core::Totals;
 use zephyrfs_core::encoding::Version;
-use zephyrfs_core::row::Row;
+use zephyrfs_core::row::{ClusterRow, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::AppliedIndex;
 
@@ -127,6 +127,11 @@ impl StoppedReplica {
     /// Term of the last log entry.
     pub fn term(&self) -> u64 {
         self.state.header().applied.map_or(0, |applied| applied.term)
+    }
+
+    /// Row of the cluster, which is not among the dumped ones.
+    pub fn cluster(&self) -> Option<&ClusterRow> {
+        self.state.header().cluster.as_ref()
     }
 
     /// Totals of all rows.

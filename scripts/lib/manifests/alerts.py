@@ -65,7 +65,13 @@ CASES = {
     "CoordinatorUnderReplicated": Case(
         {'coordinator_problems{kind="under_replicated"}': "0x5 7x100"}, quiet_at="30m", fires_at="40m"
     ),
-    "CoordinatorNeedsOperator": Case({'coordinator_problems{kind="disk_fault",severity="warning"}': "0x5 1x100"}),
+    "CoordinatorNeedsOperator": Case(
+        {
+            'coordinator_problems{kind="disk_fault",severity="warning"}': "0x5 1x100",
+            # Every cluster with the default settings has this one.
+            'coordinator_problems{kind="no_surviving_backup",severity="warning"}': "1x105",
+        }
+    ),
     "StoreDiskFailed": Case({'store_disk_up{disk="/data"}': "1x5 0x100"}),
     "StoreChunksDamaged": Case({"store_damaged_chunks_total": "0x20 1x20"}),
     "StoreFillsUp": Case({"store_available_bytes": "50x5 5x100", "store_used_bytes": "50x5 95x100"}),

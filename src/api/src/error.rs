@@ -83,9 +83,9 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
             StatusCode::SERVICE_UNAVAILABLE,
             "too many watchers",
         ),
-        ServiceError::HistoryGone { .. } | ServiceError::VersionPurged { .. } => {
-            failure(Code::OutOfRange, StatusCode::GONE, "history gone")
-        }
+        ServiceError::HistoryGone { .. }
+        | ServiceError::HistoryLost { .. }
+        | ServiceError::VersionPurged { .. } => failure(Code::OutOfRange, StatusCode::GONE, "history gone"),
         ServiceError::TooOld { .. } => failure(Code::OutOfRange, StatusCode::GONE, "too old"),
         ServiceError::WatchInterrupted { .. } => retryable(
             Code::Unavailable,

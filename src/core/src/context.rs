@@ -90,6 +90,11 @@ impl Context {
         self.version >= Version::HISTORY
     }
 
+    /// Returns true if a restore or rollback leaves a gap in the history. Before, the history began again.
+    pub fn records_gaps(&self) -> bool {
+        self.version >= Version::TIMELINE
+    }
+
     /// Returns true if attributes belong to the history of a file, and a discarded version leaves a trace in it.
     pub fn records_attributes(&self) -> bool {
         self.version >= Version::ATTRIBUTES

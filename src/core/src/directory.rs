@@ -148,12 +148,6 @@ impl Directory {
         keys.next().is_some_and(|first| keys.any(|other| other != first))
     }
 
-    /// Returns true if nodes can join with invitations.
-    pub fn admits_volunteers(&self) -> bool {
-        self.announcements()
-            .any(|announced| !announced.node_cas.is_empty())
-    }
-
     /// Returns the nodes that have not learned everything, those with the fewest replicas first.
     pub fn nodes_behind(&self, nodes: &NodeMap) -> Vec<NodeBehind> {
         if self.replicas.is_empty() {

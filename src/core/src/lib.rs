@@ -29,6 +29,7 @@ pub mod placement;
 pub mod protection;
 pub mod repair;
 pub mod retention;
+pub mod revocations;
 pub mod row;
 pub mod sites;
 pub mod store;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::id::{FileId, Stage};
-use crate::row::{ClusterRow, FileKind, FileRow, History, Policies, PolicyRow, Reprieve};
+use crate::row::{ClusterRow, FileKind, FileRow, Gap, History, Policies, PolicyRow, Reprieve};
 use crate::units::{Millis, Timestamp};
 use crate::view::View;
 
@@ -223,14 +223,21 @@ impl<'v> Retention<'v> {
             .map_or(until, |history| until.max(history.forgotten_until))
     }
 
-    /// Returns the earliest moment from which the history of a file is complete.
+    /// Returns the earliest moment from which the history of a file is complete, except for [gaps](Self::gap_at).
     pub fn history_start(&self, id: &str, now: Timestamp) -> Timestamp {
-        // A restored state lacks the changes since its backup.
-        let recorded = self
-            .cluster
-            .zip(self.history())
-            .map_or(now, |(cluster, history)| history.since.max(cluster.restored_at));
-        recorded.max(self.forgotten_until(id, now))
+        let recorded = match self.cluster.zip(self.history()) {
+            None => now,
+            // Without gaps, nothing says how old a restored state was.
+            Some((cluster, history)) if history.gaps.is_none() => history.since.max(cluster.restored_at),
+            Some((_, history)) => history.since,
+        };
+        let start = recorded.max(self.forgotten_until(id, now));
+        self.gap_at(start).map_or(start, |gap| gap.until.min(now))
+    }
+
+    /// Returns the time around a moment whose changes a restore or rollback has lost.
+    pub fn gap_at(&self, moment: Timestamp) -> Option<Gap> {
+        self.history()?.gap_at(moment)
     }
 
     /// Returns a prefix and those of the policies below it, each with its [`Self::history_start`].

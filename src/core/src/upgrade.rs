@@ -113,11 +113,14 @@ impl UpgradeStep {
     }
 
     /// Returns the version of the cluster as operators see it.
-    pub fn describe(self, current: Version) -> ClusterVersion {
+    pub fn describe(self, current: Version, gate: &UpgradeGate) -> ClusterVersion {
         let pending = match self {
             Self::Done => None,
             Self::Wait(reason) => Some(reason),
-            Self::RaiseTo(version) => Some(format!("rising to {version} after a backup")),
+            Self::RaiseTo(version) => Some(match gate.failure() {
+                Some(failure) => format!("rising to {version} after a backup, which fails: {failure}"),
+                None => format!("rising to {version} after a backup by the leader"),
+            }),
         };
         ClusterVersion { current, pending }
     }
@@ -134,7 +137,7 @@ impl ClusterVersion {
     }
 }
 
-/// Holds back an upgrade until a backup was attempted. The engine asks, and a job answers. Clones share their state; the
+/// Holds back an upgrade until a backup has succeeded. The engine asks, and a job answers. Clones share their state; the
 /// default holds nothing back.
 #[derive(Debug, Clone, Default)]
 pub struct UpgradeGate(Option<Arc<Mutex<Request>>>);
@@ -144,6 +147,7 @@ struct Request {
     term: Option<u64>,
     is_granted: bool,
     held_for: Option<String>,
+    failure: Option<String>,
 }
 
 impl UpgradeGate {
@@ -161,6 +165,7 @@ impl UpgradeGate {
         if request.term != due_in {
             request.term = due_in;
             request.is_granted = false;
+            request.failure = None;
         }
         request.is_granted
     }
@@ -182,7 +187,19 @@ impl UpgradeGate {
     pub fn open(&self) {
         if let Some(mut request) = self.request() {
             request.is_granted = request.term.is_some();
+            request.failure = None;
         }
+    }
+
+    /// Keeps the waiting upgrade waiting, with a reason that operators see.
+    pub fn fail(&self, reason: String) {
+        if let Some(mut request) = self.request() {
+            request.failure = Some(reason);
+        }
+    }
+
+    fn failure(&self) -> Option<String> {
+        self.request()?.failure.clone()
     }
 
     fn request(&self) -> Option<MutexGuard<'_, Request>> {
@@ -268,9 +285,15 @@ mod tests {
         };
         assert_eq!(step([Some(17); 3]), UpgradeStep::RaiseTo(Version(17)));
         let waiting = step([Some(17), Some(15), Some(16)]);
-        let refusal = waiting.describe(Version(5)).refusal().unwrap();
+        let gate = super::UpgradeGate::default();
+        let refusal = waiting.describe(Version(5), &gate).refusal().unwrap();
         assert!(refusal.contains("a release before 0.19 runs on b;"), "{refusal}");
-        assert_eq!(UpgradeStep::Done.describe(Version::OLDEST_SERVED).refusal(), None);
+        assert_eq!(
+            UpgradeStep::Done
+                .describe(Version::OLDEST_SERVED, &gate)
+                .refusal(),
+            None
+        );
     }
 
     #[test]
@@ -283,6 +306,18 @@ mod tests {
         assert_eq!(step(Version(1)), due);
         gate.hold(None);
         assert_eq!(step(Version::OLDEST_SERVED), due);
+    }
+
+    #[test]
+    fn failed_backup_keeps_the_gate_closed_and_is_named() {
+        let gate = super::UpgradeGate::closed();
+        assert!(!gate.passes(Some(1)));
+        gate.fail("the disk is full".to_owned());
+        assert!(!gate.passes(Some(1)) && gate.is_awaited(1));
+        let refusal = UpgradeStep::RaiseTo(Version(17))
+            .describe(Version(5), &gate)
+            .refusal();
+        assert!(refusal.unwrap().ends_with("which fails: the disk is full"));
     }
 
     #[test]

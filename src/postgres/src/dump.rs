@@ -89,7 +89,7 @@ pub(crate) async fn dump(
 }
 
 /// An export does not add the tables of later versions.
-async fn has_table(connection: &mut Session, name: &str) -> Result<bool, StoreError> {
+pub(crate) async fn has_table(connection: &mut Session, name: &str) -> Result<bool, StoreError> {
     let exists = query_scalar("SELECT to_regclass($1) IS NOT NULL").bind(name);
     Ok(exists.fetch_one(connection).await?)
 }

@@ -292,13 +292,38 @@ async fn backup_before_an_upgrade_outlives_scheduled_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn upgrade_goes_on_without_its_backup_and_says_so() {
-    let (_root, node) = upgraded(&["--set=backup.location=/dev/null"]).await;
-    until("the status shows it", async || {
-        run_to_end("coordinator", &["status", "--endpoint", node.rest().base()], &[])
-            .await
-            .stdout
-            .find("no_upgrade_backup")
+async fn upgrade_goes_on_without_a_backup_only_on_request() {
+    let (_root, node) = upgraded(&[
+        "--set=backup.location=/dev/null",
+        "--set=backup.before_upgrade=false",
+    ])
+    .await;
+    let message = "Upgrading the data version without a backup; a rollback needs an older one";
+    assert!(!node.events(message).is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn upgrade_waits_for_its_backup_and_says_so() {
+    let root = recorded_releases().last().unwrap().unpack("stopped.tar");
+    let [data, location] = ["data", "backups"].map(|name| root.path().join(name));
+    std::fs::write(&location, "not a directory").unwrap();
+    let variables = [
+        ("DATA_PATH", data.to_str().unwrap()),
+        ("BACKUP_LOCATION", location.to_str().unwrap()),
+    ];
+    let node = TestNode::start_with(&variables, &["--set=cluster.upgrade_after=0s"]).await;
+    let version = async || node.rest().get("/api/v1/cluster").await.body["data_version"].take();
+    let is_reported = async || {
+        let status = run_to_end("coordinator", &["status", "--endpoint", node.rest().base()], &[]).await;
+        status.stdout.contains("no_upgrade_backup")
+    };
+    until("the status shows it", async || is_reported().await.then_some(())).await;
+    assert_ne!(version().await, NEWEST_VERSION);
+
+    std::fs::remove_file(&location).unwrap();
+    until("the version has risen", async || {
+        (version().await == NEWEST_VERSION && !is_reported().await).then_some(())
     })
     .await;
+    assert_eq!(list(&variables).await[0]["is_before_upgrade"], true);
 }

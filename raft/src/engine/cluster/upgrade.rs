@@ -36,7 +36,8 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     /// Data version for operators.
     pub(in crate::engine) fn version_status(&self, members: &Members) -> ClusterVersion {
         let current = self.version();
-        self.upgrade_step(current, members).describe(current)
+        self.upgrade_step(current, members)
+            .describe(current, &self.timing.upgrade_gate)
     }
 
     /// Returns the reason why this replica takes no writes at the version that it has applied.

@@ -118,6 +118,7 @@ static OPERATIONS: &[Operation] = &[
     operation("VerifyCluster", Operate),
     operation("ApplySettings", Operate),
     operation("BackupDatabase", Operate),
+    operation("RehearseRecovery", Operate),
     operation("CreateToken", Operate),
     operation("CreateInvitation", Operate),
     operation("ListTokens", Operate),

@@ -758,11 +758,26 @@ impl CoordinatorService for Handlers {
 
     async fn return_backup(
         &self,
-        _: Request<wire::ReturnBackupRequest>,
+        request: Request<wire::ReturnBackupRequest>,
     ) -> RpcResult<wire::ReturnBackupResponse> {
-        Err(Status::failed_precondition(
-            "this replica is running, and needs no backup",
-        ))
+        let rehearsal = &self.service.node_backups.rehearsal;
+        if !rehearsal.is_running() {
+            return Err(Status::failed_precondition(
+                "this replica is running, and needs no backup",
+            ));
+        }
+        let (context, message) = accept(request)?;
+        let answer = rehearsal.pass_on(message, context).await;
+        answer.map(Response::new).map_err(status)
+    }
+
+    async fn rehearse_recovery(
+        &self,
+        request: Request<wire::RehearseRecoveryRequest>,
+    ) -> RpcResult<wire::RehearseRecoveryResponse> {
+        let (_, message) = accept(request)?;
+        let call = self.service.node_backups.rehearsal.exchange(message).await;
+        Ok(Response::new(call))
     }
 
     async fn set_policy(

@@ -20,7 +20,7 @@ pub trait Group: Sized {
 
 impl Group for super::BackupMetrics {
     fn declare(declare: &Declarations) -> Result<Self> {
-        Self::register(&declare.0)
+        Self::new(&declare.0)
     }
 }
 

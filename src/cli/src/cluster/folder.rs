@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use zephyrfs_client::{EncryptionKey, read_key};
+use zephyrfs_client::{CredentialArgs, EncryptionKey, read_key};
 use zephyrfs_runtime::text;
 use zephyrfs_tls::joined::NodeAuthority;
 use zephyrfs_tls::{Issued, REPLICA, Request, Role, write_whole};
@@ -117,6 +117,36 @@ impl ClusterFolder {
         read_key(&self.path(RECOVERY_KEY)).map_err(local)?;
         serde_json::from_str(&self.read(LAYOUT)?)
             .map_err(|error| local(format_args!("cannot read {}: {error}", self.shown(LAYOUT))))
+    }
+
+    /// Copies what a recovery needs of `ca` into another directory, and returns that as a folder.
+    ///
+    /// # Errors
+    /// `Local` if a file cannot be used.
+    pub fn copy_to(&self, directory: &Path) -> Result<Self, CliError> {
+        let copy = Self {
+            dir: std::path::absolute(directory).map_err(local)?,
+        };
+        for file in SHARED.into_iter().chain(["ca.key"]) {
+            let name = format!("ca/{file}");
+            copy.write(&name, &self.read(&name)?)?;
+        }
+        Ok(copy)
+    }
+
+    /// Issues a certificate for the operator, and returns the options that use it.
+    ///
+    /// # Errors
+    /// `Local` if a file cannot be used.
+    pub fn operator_credentials(&self) -> Result<CredentialArgs, CliError> {
+        self.write_operator_keys()?;
+        let file = |name: &str| Some(self.path(OPERATOR).join(name));
+        Ok(CredentialArgs {
+            ca_file: file("ca.crt"),
+            cert_file: file("operator.crt"),
+            key_file: file("operator.key"),
+            token_file: None,
+        })
     }
 
     pub(super) fn write_layout(&self, layout: &Layout) -> Result<(), CliError> {

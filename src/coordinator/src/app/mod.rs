@@ -18,6 +18,8 @@ mod start_report;
 mod task_groups;
 mod tls;
 
+pub(crate) use origin::database_origin;
+
 use std::num::NonZero;
 use std::process::ExitCode;
 

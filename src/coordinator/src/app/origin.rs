@@ -10,13 +10,7 @@ use crate::config::{self, Config, DatabaseEngine};
 pub(super) fn origins(config: &Config) -> Vec<String> {
     match (&config.database.url, &config.cluster) {
         (Some(url), _) if config.database.engine == DatabaseEngine::Postgres => {
-            // Without the credentials, which may change. The hash hides the rest of a password with unusual characters.
-            let server = url
-                .expose()
-                .split('?')
-                .next()
-                .and_then(|url| url.rsplit('@').next());
-            vec![format!("database {}", digest(server.unwrap_or_default()))]
+            vec![database_origin(url.expose())]
         }
         (_, cluster) if cluster.advertise.is_none() && cluster.is_single_replica() => {
             let path = std::path::absolute(&config.data_path).unwrap_or_else(|_| config.data_path.clone());
@@ -28,6 +22,13 @@ pub(super) fn origins(config: &Config) -> Vec<String> {
         }
         (_, cluster) => vec![cluster.advertised(cluster.peer_port)],
     }
+}
+
+/// Returns the origin of the backups of a PostgreSQL database.
+pub(crate) fn database_origin(url: &str) -> String {
+    // Without the credentials, which may change. The hash hides the rest of a password with unusual characters.
+    let server = url.split('?').next().and_then(|url| url.rsplit('@').next());
+    format!("database {}", digest(server.unwrap_or_default()))
 }
 
 /// Identifies a directory. A copy of its files has another inode, and a clone of its machine another machine id.

@@ -292,13 +292,18 @@ impl<'c> Parts<'c> {
             "backups on nodes",
             move || async move { node_backups.run().await },
         );
-        if !config.backup.interval.is_zero() {
+        if let Some(schedule) = config.backup_schedule() {
+            let backups = Arc::clone(&service.backups);
             jobs.start(ScheduledBackups::new(
-                Arc::clone(&service.backups),
+                Arc::clone(&backups),
                 self.metrics.add()?,
-                config.backup.interval,
-                config.backup.keep,
+                schedule,
             ));
+            self.tasks
+                .background
+                .supervise("room for the database", move || async move {
+                    backups.leave_room_for_database().await;
+                });
         }
         Ok(())
     }

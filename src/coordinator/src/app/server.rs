@@ -87,7 +87,12 @@ pub(super) async fn run(
         if config.is_secure() {
             hold_upgrade_for_old_nodes(&parts, &service, upgrade_gate.clone());
         }
-        jobs.start(UpgradeBackup::new(Arc::clone(&service.backups), upgrade_gate));
+        let backups = Arc::clone(&service.backups);
+        jobs.start(UpgradeBackup::new(
+            backups,
+            upgrade_gate,
+            config.backup.before_upgrade,
+        ));
         wait_for_upgrade(&*engine).await;
         parts.start_jobs(&service, &jobs)?;
         if engine.totals().value.files == 0 {

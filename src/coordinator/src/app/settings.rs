@@ -153,6 +153,7 @@ pub(super) fn limits(config: &Config) -> Limits {
 pub(super) fn service(config: &Config) -> Settings {
     Settings {
         is_secure: config.is_secure(),
+        are_backups_copied: config.backup.copied_elsewhere,
         node_backup_interval: config
             .backup
             .recovery_key_file
@@ -173,6 +174,7 @@ pub(super) fn backups(config: &Config) -> Result<BackupSettings, AppError> {
         .map_err(AppError::RecoveryKey)?;
     Ok(BackupSettings {
         location: config.backup_location(),
+        database_directory: config.database_directory(),
         replica: config.cluster.name.clone(),
         origins: origin::origins(config),
         is_group_readable: config.backup.group_readable,

@@ -81,6 +81,13 @@ pub(crate) enum ConfigError {
     /// `${` is not followed by `NAME}`.
     #[error("{origin}: `{key}` contains an incomplete reference; write ${{NAME}}, or $${{ for a literal ${{")]
     BadReference { origin: Origin, key: &'static str },
+    /// A path begins with `~`, and cannot be expanded.
+    #[error("{origin}: `{key}`: {source}")]
+    Home {
+        origin: Origin,
+        key: &'static str,
+        source: zephyrfs_runtime::home::HomeError,
+    },
     /// A value has the wrong type or format, or is out of range.
     #[error("{origin}: `{key}` must be {expected}, but is {found}")]
     Invalid {

@@ -1,12 +1,16 @@
 //! Builds the configuration from its sources, in ascending priority: defaults, file, profile, environment, flags.
 //!
-//! `load` is a pure function of its arguments, so tests need neither files nor environment variables.
+//! `load` depends only on its arguments, so tests need neither files nor environment variables. Only a path with `~` makes it
+//! look at the disk.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde_json::Value as Json;
+use zephyrfs_runtime::home;
+use zephyrfs_runtime::settings::Kind;
 
 use super::args::ConfigArgs;
 use super::checks;
@@ -30,6 +34,9 @@ pub(crate) const FILE_VARIABLE: &str = "CONFIG_PATH";
 const DATABASE_TYPE: &str = "database.type";
 const DATABASE_URL_VARIABLE: &str = "DATABASE_URL";
 const CLUSTER_NAME: &str = "cluster.name";
+const DATA_PATH: &str = "data_path";
+/// The settings whose relative paths are below [`DATA_PATH`].
+const BELOW_DATA_PATH: [&str; 2] = ["database.path", "backup.location"];
 
 /// The comments above `cors_origins: ["*"]` in earlier samples of the configuration file, when that was the default.
 const OLD_ORIGIN_COMMENTS: [&str; 2] = [
@@ -100,6 +107,8 @@ pub(crate) fn load(args: &ConfigArgs, sources: &Sources<'_>) -> Result<Loaded, C
     apply_environment(&mut effective, sources.environment)?;
     apply_flags(&mut effective, args)?;
     apply_derived_defaults(&mut effective, sources)?;
+    apply_zero_backup_interval(&mut effective)?;
+    expand_paths(&mut effective, sources)?;
     let config = effective.to_config()?;
     checks::check(&config, &effective)?;
     Ok(Loaded {
@@ -125,10 +134,13 @@ fn without_sample_origins(text: &str) -> Option<String> {
 
 /// Reads the given configuration file, or the default one if it exists.
 fn read_text(args: &ConfigArgs, sources: &Sources<'_>) -> Result<Option<(PathBuf, String)>, ConfigError> {
-    let named = args
-        .file
-        .clone()
-        .or_else(|| variable(sources.environment, FILE_VARIABLE).map(PathBuf::from));
+    let named = match (&args.file, variable(sources.environment, FILE_VARIABLE)) {
+        (None, Some(path)) => {
+            let origin = Origin::Environment(FILE_VARIABLE);
+            Some(expand_home("--config", path, Path::new("."), origin, sources)?)
+        }
+        (file, _) => file.clone(),
+    };
     let may_be_missing = named.is_none();
     let path = named.unwrap_or_else(|| PathBuf::from(DEFAULT_FILE));
     match (sources.read_file)(&path) {
@@ -271,6 +283,60 @@ fn apply_derived_defaults(
         )?;
     }
     Ok(())
+}
+
+/// Turns scheduled backups off for an interval of zero, except in the file: copies of the sample have it there.
+fn apply_zero_backup_interval(effective: &mut EffectiveSettings) -> Result<(), ConfigError> {
+    let chosen = effective.get("backup.interval").filter(|interval| {
+        interval.value == Value::Duration(Duration::ZERO)
+            && !matches!(interval.origin, Origin::Default | Origin::File(_))
+    });
+    match (chosen.cloned(), table::find("backup.scheduled")) {
+        (Some(interval), Some(setting)) => effective.set(setting, &Json::Bool(false), interval.origin),
+        _ => Ok(()),
+    }
+}
+
+/// Replaces `~` in all paths. [`DATA_PATH`] is the first of them.
+fn expand_paths(effective: &mut EffectiveSettings, sources: &Sources<'_>) -> Result<(), ConfigError> {
+    let paths = all_settings().filter(|setting| matches!(setting.kind, Kind::Path | Kind::BackupLocation));
+    for setting in paths {
+        let Some(sourced) = effective.get(setting.key).cloned() else {
+            continue;
+        };
+        let path = match &sourced.value {
+            Value::Text(path) if path.starts_with('~') => path,
+            _ => continue,
+        };
+        let base = match effective.get(DATA_PATH).map(|data| &data.value) {
+            Some(Value::Text(data)) if BELOW_DATA_PATH.contains(&setting.key) => data.as_str(),
+            _ => ".",
+        };
+        let expanded = expand_home(
+            setting.key,
+            path,
+            Path::new(base),
+            sourced.origin.clone(),
+            sources,
+        )?;
+        effective.set(
+            setting,
+            &Json::String(expanded.display().to_string()),
+            sourced.origin,
+        )?;
+    }
+    Ok(())
+}
+
+fn expand_home(
+    key: &'static str,
+    path: &str,
+    base: &Path,
+    origin: Origin,
+    sources: &Sources<'_>,
+) -> Result<PathBuf, ConfigError> {
+    let directory = variable(sources.environment, home::VARIABLE).map(Path::new);
+    home::expand(Path::new(path), base, directory).map_err(|source| ConfigError::Home { origin, key, source })
 }
 
 fn variable<'e>(environment: &'e BTreeMap<String, String>, name: &str) -> Option<&'e str> {

@@ -11,7 +11,7 @@ use zephyrfs_runtime::settings::kind::{
 };
 use zephyrfs_runtime::settings::{default, optional};
 use zephyrfs_server::logging::Log;
-use zephyrfs_service::backups::Location;
+use zephyrfs_service::backups::{Location, ScheduleSettings};
 use zephyrfs_service::{Limits, Settings};
 
 use super::host_port::HostPort;
@@ -20,6 +20,8 @@ use super::secret::Secret;
 const DATABASES: Kind = Kind::Choice(&[("redb", "redb"), ("bbolt", "redb"), ("postgres", "postgres")]);
 const TLS_MODES: Kind = Kind::Choice(&[("off", "off"), ("optional", "optional"), ("required", "required")]);
 const AUTH_MODES: Kind = Kind::Choice(&[("off", "off"), ("log", "log"), ("enforce", "enforce")]);
+
+const DEFAULT_BACKUP_LOCATION: &str = "backups";
 
 /// Configuration of a replica.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -79,10 +81,24 @@ impl Config {
 
     /// Returns the directory for large temporary files. With PostgreSQL, an instance may have no data directory.
     pub(crate) fn scratch_path(&self) -> PathBuf {
-        match (self.database.engine, self.database_path().parent()) {
-            (DatabaseEngine::Redb, Some(directory)) => directory.to_owned(),
-            _ => std::env::temp_dir(),
-        }
+        self.database_directory().unwrap_or_else(std::env::temp_dir)
+    }
+
+    /// Returns the directory of the embedded database; `None` with PostgreSQL.
+    pub(crate) fn database_directory(&self) -> Option<PathBuf> {
+        let directory = self.database_path().parent()?.to_owned();
+        (self.database.engine == DatabaseEngine::Redb).then_some(directory)
+    }
+
+    /// Returns the schedule of backups; `None` if they are off.
+    pub(crate) fn backup_schedule(&self) -> Option<ScheduleSettings> {
+        let backup = &self.backup;
+        let has_default_location = backup.location == Location::Directory(DEFAULT_BACKUP_LOCATION.into());
+        backup.scheduled.then(|| ScheduleSettings {
+            interval: Some(backup.interval).filter(|interval| !interval.is_zero()),
+            keep: backup.keep,
+            may_be_read_only: has_default_location && self.database.engine == DatabaseEngine::Postgres,
+        })
     }
 
     /// Returns the place of backups. A relative directory is below the data directory.
@@ -262,10 +278,12 @@ section! {
     pub(crate) struct Backup("backup") {
         /// directory for backups, relative to `data_path` unless absolute, or `s3://BUCKET/FOLDER`
         // See `Config::backup_location`.
-        location: Location = default("backups", Kind::BackupLocation).env("BACKUP_LOCATION"),
-        /// interval of scheduled backups by the leader, such as `6h`; 0 for none
+        location: Location = default(DEFAULT_BACKUP_LOCATION, Kind::BackupLocation).env("BACKUP_LOCATION"),
+        /// let the leader write backups to that location
+        scheduled: bool = default("true", Kind::Boolean).env("BACKUP_SCHEDULED"),
+        /// interval of scheduled backups; with 0 here, they come every 6 hours once there are files. 0 in a variable, flag or profile turns them off
         interval: Duration = default("0s", duration(ms(0), MONTH)).env("BACKUP_INTERVAL"),
-        /// number of scheduled backups to keep
+        /// number of scheduled backups to keep; fewer are kept if the embedded database needs the room
         keep: usize = default("7", count(1, 100_000)).env("BACKUP_KEEP"),
         /// let the group read the backup directory and its backups, for a backup agent
         group_readable: bool = default("false", Kind::Boolean).env("BACKUP_GROUP_READABLE"),
@@ -273,6 +291,10 @@ section! {
         recovery_key_file: Option<PathBuf> = optional(Kind::Path).env("BACKUP_RECOVERY_KEY_FILE"),
         /// interval of backups on storage nodes while files change; above 512 KiB, it grows with the size of the backup, up to a day
         node_interval: Duration = default("5m", duration(ms(1_000), MONTH)),
+        /// another tool copies the backups or the PostgreSQL database to another machine; this ends the warning `no_surviving_backup`
+        copied_elsewhere: bool = default("false", Kind::Boolean).env("BACKUP_COPIED_ELSEWHERE"),
+        /// raise the data version only after a backup, with which you can return to the previous release
+        before_upgrade: bool = default("true", Kind::Boolean).env("BACKUP_BEFORE_UPGRADE"),
     }
 }
 

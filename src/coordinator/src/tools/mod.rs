@@ -69,7 +69,7 @@ pub(crate) fn run(
     arguments: impl IntoIterator<Item = OsString>,
     serve: impl FnOnce(ConfigArgs) -> ExitCode,
 ) -> ExitCode {
-    let cli = match Cli::try_parse_from(add_missing_dashes(arguments)) {
+    let cli = match zephyrfs_runtime::home::parse_arguments::<Cli>(add_missing_dashes(arguments)) {
         Ok(cli) => cli,
         Err(error) => {
             // Printing fails only if the stream is closed; the exit code still reports the error.
@@ -121,7 +121,7 @@ async fn execute(tool: Tool, streams: Streams<'_>) -> Result<(), CliError> {
                 Box::pin(command.run(&mut Output::new(streams, Some(Format::Table)))).await
             }
             BackupAction::Restore(command) => {
-                command.run(&mut Output::new(streams, Some(Format::Table))).await
+                Box::pin(command.run(&mut Output::new(streams, Some(Format::Table)))).await
             }
         },
         Tool::Recover(command) => recover::run(&command, &mut Output::new(streams, Some(Format::Table))),

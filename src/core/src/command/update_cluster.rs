@@ -47,7 +47,7 @@ pub enum UpdateCluster {
     /// Sets [`RepairControl::rate`](crate::row::RepairControl::rate).
     #[serde(rename = "ThrottleRepair@7")]
     ThrottleRepair(Option<u64>),
-    /// Sets [`ClusterRow::upgraded_without_backup`].
+    /// Sets [`ClusterRow::upgraded_without_backup`]. Only the logs of releases before 0.20 contain it.
     #[serde(rename = "UpgradedWithoutBackup@15")]
     UpgradedWithoutBackup,
     /// Sets [`ClusterRow::outage_ended_at`].
@@ -102,9 +102,13 @@ impl UpdateCluster {
                     // Earlier versions gave this permission without an operator.
                     row.unknown_deletable_until = row.unknown_deletable_until.min(row.decided_at);
                 }
+                if context.records_gaps() {
+                    row.record_lost_time(cluster_id, context.now);
+                }
                 if context.records_history() {
                     row.history.get_or_insert(History {
                         since: context.now,
+                        gaps: context.records_gaps().then(Vec::new),
                         ..History::default()
                     });
                 }
@@ -112,7 +116,7 @@ impl UpdateCluster {
             }
             Self::RolledBack { seen } => {
                 if known.is_some() && *seen >= row.restored_at {
-                    (row.was_restored, row.restored_at) = (true, context.now);
+                    row.record_rollback(*seen, context.now);
                 }
             }
 
@@ -175,9 +179,12 @@ impl UpdateCluster {
 mod tests {
     use super::UpdateCluster;
     use crate::command::Command;
+    use crate::encoding::Version;
+    use crate::retention::Retention;
     use crate::row::{ClusterRow, DataSettings};
     use crate::testing::World;
     use crate::units::{Millis, Timestamp};
+    use crate::view::View;
 
     fn settings(replication_factor: u32) -> DataSettings {
         DataSettings {
@@ -259,6 +266,85 @@ mod tests {
             assert!(!decided.is_supervised_since_before(during, after));
             assert!(decided.is_supervised_since_before(after, after));
         }
+    }
+
+    fn supervise(world: &mut World, cluster_id: &str) -> ClusterRow {
+        world.advance(Millis::from_seconds(10));
+        let cluster_id = cluster_id.to_owned();
+        let settings = settings(3);
+        update(world, UpdateCluster::Supervise { cluster_id, settings })
+    }
+
+    /// Returns whether the state at each moment is known.
+    fn known<const N: usize>(cluster: ClusterRow, moments: [Timestamp; N]) -> [bool; N] {
+        let now = cluster.supervised_at;
+        let view = View {
+            cluster: Some(cluster),
+            ..View::default()
+        };
+        let retention = Retention::stored(&view);
+        moments
+            .map(|moment| retention.gap_at(moment).is_none() && retention.history_start("f", now) <= moment)
+    }
+
+    fn world_with_history(version: Version) -> (World, ClusterRow) {
+        let mut world = World::with_nodes([]);
+        world.set_version(version);
+        supervise(&mut world, "a");
+        let settings = DataSettings {
+            gc_grace: Millis::from_seconds(3_600),
+            ..settings(3)
+        };
+        update(&mut world, UpdateCluster::ChangeSettings(settings));
+        let row = supervise(&mut world, "a");
+        (world, row)
+    }
+
+    #[test]
+    fn history_lacks_only_the_times_between_backups_and_their_imports() {
+        let (_, mut row) = world_with_history(Version::NEWEST);
+        let after = |time: Timestamp, seconds| time.plus(Millis::from_seconds(seconds));
+        let start = row.supervised_at;
+        for (cluster_id, backup, restart) in [("b", 10, 20), ("c", 30, 40)] {
+            let timeline = row.timeline(after(start, backup));
+            let settings = row.settings;
+            row = ClusterRow::default().imported(timeline, start);
+            row.settings = settings;
+            row.record_lost_time(cluster_id, after(start, restart));
+            row = row.supervised(cluster_id, after(start, restart));
+        }
+        let moments = [0, 10, 11, 19, 20, 30, 35, 40].map(|seconds| after(start, seconds));
+        assert_eq!(
+            known(row, moments),
+            [true, true, false, false, true, true, false, true]
+        );
+    }
+
+    #[test]
+    fn recovered_replica_keeps_its_history_only_from_version_17_on() {
+        for (version, is_kept) in [(Version(16), false), (Version::NEWEST, true)] {
+            let (mut world, row) = world_with_history(version);
+            assert_eq!(row.timeline(row.supervised_at).is_some(), is_kept);
+            let before = row.supervised_at;
+            let recovered = supervise(&mut world, "b");
+            let moments = [before, before.plus(Millis::new(1)), recovered.supervised_at];
+            assert_eq!(known(recovered, moments), [is_kept, false, true]);
+
+            world.set_version(Version::NEWEST);
+            assert_eq!(known(supervise(&mut world, "b"), moments), [is_kept, false, true]);
+        }
+    }
+
+    #[test]
+    fn rollback_loses_only_the_pause_in_which_a_node_saw_the_cluster() {
+        let (mut world, row) = world_with_history(Version::NEWEST);
+        let seen = row.supervised_at.plus(Millis::new(1));
+        let resumed = supervise(&mut world, "a").supervised_at;
+        let noticed = update(&mut world, UpdateCluster::RolledBack { seen });
+        assert_eq!(
+            known(noticed, [row.supervised_at, seen, resumed]),
+            [true, false, true]
+        );
     }
 
     #[test]

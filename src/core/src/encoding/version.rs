@@ -39,6 +39,8 @@ impl Version {
 
     /// First version in which heartbeats change the allowance of a node, and the checks of its addresses.
     pub const CONNECTIVITY: Self = Self(17);
+    /// First version whose history records what a restore has lost, and is part of dumps.
+    pub const TIMELINE: Self = Self(17);
 
     /// First version in which a file knows its earlier name, and a version the folder that it was deleted with.
     pub const RENAMES: Self = Self(17);

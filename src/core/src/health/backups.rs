@@ -19,6 +19,10 @@ pub struct BackupFacts {
     pub has_external_database: bool,
     /// Number of unreferenced chunks that wait for a newer backup.
     pub held_chunks: u64,
+    /// The operator has declared that another tool copies the backups or the database to another machine.
+    pub are_copied_elsewhere: bool,
+    /// The data version does not rise, because the backup before that fails.
+    pub block_upgrade: bool,
 }
 
 /// The newest backup that would survive the loss of all replicas.
@@ -123,13 +127,23 @@ pub(super) fn problems(facts: &Facts<'_>, surviving: &SurvivingBackup) -> Vec<Pr
             Details::Nodes(overdue),
         ));
     }
-    // Other clusters get only the answer. Their scripts may rely on an empty list, and their volumes may have backups of their own.
-    let is_expected = facts.backups.on_nodes.is_some() || facts.directory.admits_volunteers();
-    let has_content = facts.counts.is_some_and(|counts| counts.chunks.chunks > 0);
-    if surviving.grade() == Grade::Bad && is_expected && has_content {
+    if facts.backups.block_upgrade {
+        problems.push(Problem::single(ProblemKind::NoUpgradeBackup, Details::None));
+    }
+    if surviving.created_at().is_none() && needs_backup(facts) {
         problems.push(Problem::single(ProblemKind::NoSurvivingBackup, Details::None));
     }
     problems
+}
+
+fn needs_backup(facts: &Facts<'_>) -> bool {
+    let has_content = facts.counts.is_some_and(|counts| counts.chunks.chunks > 0);
+    if facts.backups.on_nodes.is_some() {
+        return has_content;
+    }
+    // The nodes of the previous server take no uploads, and its scripts may rely on an empty list of problems.
+    let takes_uploads = facts.nodes.nodes().any(|node| node.row.kind().takes_uploads());
+    has_content && takes_uploads && !facts.backups.are_copied_elsewhere
 }
 
 fn overdue_holders(facts: &Facts<'_>) -> Vec<NodeId> {

@@ -29,11 +29,6 @@ pub use text::first_names;
 pub use tickets::{condition_by_tickets, nodes_without_tickets};
 pub use uploads::{CanStore, Prospect, Space};
 
-use crate::units::Millis;
-
-/// Time after an upgrade in which operators may want to roll back.
-const ROLLBACK_TIME: Millis = Millis::from_seconds(7 * 24 * 3_600);
-
 /// The health of the stored data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnosis {
@@ -89,10 +84,6 @@ fn cluster_problems(facts: &Facts<'_>) -> Vec<Problem> {
         count: facts.full_disks.replicas.len() as u64,
         details: Details::Replicas(facts.full_disks.replicas.clone()),
     });
-    let upgraded_at = facts.cluster.and_then(|cluster| cluster.upgraded_without_backup);
-    if upgraded_at.is_some_and(|at| facts.now.since(at) < ROLLBACK_TIME) {
-        problems.push(Problem::single(ProblemKind::NoUpgradeBackup, Details::None));
-    }
     if facts.cluster.is_some_and(|cluster| cluster.repair.is_paused) {
         problems.push(Problem::single(ProblemKind::RepairPaused, Details::None));
     }

@@ -89,8 +89,8 @@ problem_kinds! {
     RecoveryKeysDiffer, "recovery_keys_differ", Warning;
     BackupsFailing, "backups_failing", Warning;
     SpaceHeldForBackup, "space_held_for_backup", Warning;
-    NoSurvivingBackup, "no_surviving_backup", Notice;
-    NoUpgradeBackup, "no_upgrade_backup", Notice;
+    NoSurvivingBackup, "no_surviving_backup", Warning;
+    NoUpgradeBackup, "no_upgrade_backup", Warning;
     TooFewNodes, "too_few_nodes", Notice;
     AllNodesSleep, "all_nodes_sleep", Notice;
     NodesAsleep, "nodes_asleep", Notice;

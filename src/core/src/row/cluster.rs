@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChunkRow, History, NodeRow};
+use super::{ChunkRow, History, NodeRow, Timeline};
 use crate::units::{Millis, Timestamp};
 
 /// A longer pause is an interruption: the cluster was down, or a clock jumped.
@@ -43,7 +43,7 @@ pub struct ClusterRow {
     /// Start of data version 7. An assigned copy of an older chunk may be one that was stored and went missing.
     #[serde(default, rename = "tracked_since@7")]
     pub tracked_since: Option<Timestamp>,
-    /// Last time at which the data version rose although the backup before it had failed.
+    /// Last time at which a release before 0.20 raised the data version although its backup had failed.
     #[serde(default, rename = "upgraded_without_backup@15")]
     pub upgraded_without_backup: Option<Timestamp>,
     /// End of the last mass failure.
@@ -95,6 +95,60 @@ impl ClusterRow {
             cluster_id: String::new(),
             ..self
         }
+    }
+
+    /// Row of a state that was imported from a dump. `latest` is the time of the latest event in its rows.
+    #[must_use]
+    pub fn imported(self, timeline: Option<Timeline>, latest: Timestamp) -> Self {
+        Self {
+            // All earlier time counts as a pause, so that no file expires sooner than its lifetime after the import.
+            supervised_at: Timestamp::EPOCH,
+            history: timeline.map(|timeline| timeline.into_history(latest)),
+            ..self.restored()
+        }
+    }
+
+    /// Returns what a dump needs to keep the history; `None` before data version 17, whose dumps older releases must read.
+    pub fn timeline(&self, complete_until: Timestamp) -> Option<Timeline> {
+        let history = self.history.clone().filter(|history| history.gaps.is_some())?;
+        Some(Timeline {
+            complete_until,
+            history,
+        })
+    }
+
+    /// Records what the history lacks, before the leader of this cluster supervises the row at `now`.
+    pub(crate) fn record_lost_time(&mut self, cluster_id: &str, now: Timestamp) {
+        let Some(history) = &mut self.history else { return };
+        if history.gaps.is_none() {
+            history.gaps = Some(Vec::new());
+            // Earlier data versions did not record the time of the backup.
+            if self.restored_at > history.since {
+                history.add_gap(Timestamp::EPOCH, self.restored_at);
+            }
+        }
+        if self.cluster_id != cluster_id {
+            history.add_gap(self.supervised_at, now);
+        }
+    }
+
+    /// Records that a node has seen a supervision at `seen` which this state lacks.
+    pub(crate) fn record_rollback(&mut self, seen: Timestamp, now: Timestamp) {
+        let pause = self
+            .gaps
+            .iter()
+            .find(|(before, after)| *before < seen && seen < *after);
+        let (from, until) = match pause {
+            Some(pause) => *pause,
+            None if seen > self.supervised_at => (self.supervised_at, now),
+            // Only the node's index shows the rollback, so its start is unknown.
+            None => (Timestamp::EPOCH, now),
+        };
+        if let Some(history) = &mut self.history {
+            history.add_gap(from, until);
+        }
+        self.was_restored = true;
+        self.restored_at = now;
     }
 
     /// Returns the row after the leader of a cluster supervised it at `now`.

@@ -50,7 +50,7 @@ pub use drain::{AfterDrain, Drain};
 pub use file::{
     Attributes, Fate, FileChunk, FileKind, FileRow, MovedFrom, Provenance, content_size, is_encrypted,
 };
-pub use history::History;
+pub use history::{Gap, History, Timeline};
 pub use knowledge::{KeptBackup, Knowledge};
 pub use link::{DropRoom, Link, LinkOperation, LinkRow};
 pub use metadata::Metadata;

@@ -68,7 +68,7 @@ impl NamedRow {
         self.expires_at().is_some_and(|end| end <= now)
     }
 
-    pub(super) const fn created_at(&self) -> Timestamp {
+    pub(crate) const fn created_at(&self) -> Timestamp {
         match self {
             Self::Token(token) => token.created_at,
             Self::Link(row) => row.created_at,

@@ -12,6 +12,7 @@ use zephyrfs_core::row::{
     PolicySettings, Provenance, Reach, RecoveryRow, ReleaseRow, RepairControl, Reprieve, RequestRow, Row,
     Shard, Sighting, TaskKind, TaskReason, TokenKind, TokenRow,
 };
+use zephyrfs_core::row::{Gap, Timeline};
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Response, Totals, Usage};
 
@@ -334,8 +335,15 @@ golden!(upgrades_without_backup, "upgrade_without_backup", ClusterRow {
     ClusterRow { .. } => ClusterRow {
         upgraded_without_backup: Some(time(1)),
         outage_ended_at: time(2),
-        history: Some(History { since: time(3), forgotten_until: time(4), pauses: vec![(time(5), Millis::new(6))] }),
+        history: Some(History { since: time(3), forgotten_until: time(4), pauses: vec![(time(5), Millis::new(6))], ..History::default() }),
         ..ClusterRow::default()
+    },
+});
+
+golden!(timelines, "timeline", Timeline {
+    Timeline { .. } => Timeline {
+        complete_until: time(1),
+        history: History { since: time(2), gaps: Some(vec![Gap { from: time(3), until: time(4) }]), ..History::default() },
     },
 });
 

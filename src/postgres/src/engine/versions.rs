@@ -68,7 +68,8 @@ impl PostgresEngine {
 
     /// Data version for operators.
     pub(super) fn version_status(&self, seen: &PollResult) -> ClusterVersion {
-        self.upgrade_step(seen).describe(seen.version)
+        self.upgrade_step(seen)
+            .describe(seen.version, &self.options.upgrade_gate)
     }
 
     /// As the leader, raises the version if all conditions are met.

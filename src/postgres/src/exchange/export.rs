@@ -3,21 +3,23 @@
 use sqlx::postgres::PgRow;
 use sqlx::{Row as _, query};
 use zephyrfs_core::Totals;
-use zephyrfs_core::row::Row;
+use zephyrfs_core::row::{ClusterRow, Row};
 use zephyrfs_core::units::AppliedIndex;
 
 use super::{Access, ExchangeError};
 use crate::columns::from_bigint;
-use crate::dump::dump;
+use crate::dump::{dump, has_table};
 use crate::error::StoreError;
 use crate::schema::{self, SchemaError};
 use crate::session::Session;
+use crate::tables::cluster;
 
 /// A snapshot of all rows of a database.
 pub struct Export {
     connection: Session,
     index: AppliedIndex,
     totals: Totals,
+    cluster: Option<ClusterRow>,
 }
 
 impl Export {
@@ -38,16 +40,27 @@ impl Export {
             .fetch_one(&mut connection)
             .await?;
         let (index, totals) = read(&row)?;
+        let cluster = if has_table(&mut connection, "cluster_state").await? {
+            cluster::load(&mut connection).await?
+        } else {
+            None
+        };
         Ok(Self {
             connection,
             index,
             totals,
+            cluster,
         })
     }
 
     /// Last index that the snapshot contains completely. It may contain some of the later changes.
     pub const fn index(&self) -> AppliedIndex {
         self.index
+    }
+
+    /// Row of the cluster, which is not among the dumped ones.
+    pub const fn cluster(&self) -> Option<&ClusterRow> {
+        self.cluster.as_ref()
     }
 
     /// Approximate totals of the snapshot.

@@ -6,7 +6,7 @@
 
 use sqlx::{Executor as _, Row as _, query, query_scalar};
 use zephyrfs_core::Dumper;
-use zephyrfs_core::row::Row;
+use zephyrfs_core::row::{Row, Timeline};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 
 use super::batch::RowBatch;
@@ -45,6 +45,7 @@ pub struct Import {
     usage: UsageDelta,
     /// Time of the latest event in the rows.
     latest: Timestamp,
+    timeline: Option<Timeline>,
     starts_over: bool,
     /// Holds the lock on the tables in a transaction, so that only one import runs at a time. The same transaction
     /// completes the import.
@@ -90,6 +91,7 @@ impl Import {
             added: Dumper::default(),
             usage: UsageDelta::default(),
             latest: Timestamp::EPOCH,
+            timeline: None,
             starts_over,
             lock,
         })
@@ -118,6 +120,11 @@ impl Import {
         Ok(())
     }
 
+    /// Continues the history of the dump. Without one, it begins again.
+    pub fn set_timeline(&mut self, timeline: Option<Timeline>) {
+        self.timeline = timeline;
+    }
+
     async fn write(&mut self) -> Result<(), ExchangeError> {
         let batch = std::mem::take(&mut self.batch);
         let mut transaction = self.connection.begin().await?;
@@ -143,7 +150,8 @@ impl Import {
         // asynchronous commits durable.
         reject_events(&mut self.lock).await?;
         usage::replace(&mut self.lock, &self.usage).await?;
-        cluster::mark_restored(&mut self.lock).await?;
+        let row = cluster::load(&mut self.lock).await?.unwrap_or_default();
+        cluster::replace(&mut self.lock, &row.imported(self.timeline.take(), self.latest)).await?;
         clock::continue_after(&mut self.lock, self.latest).await?;
         let totals = self.added.totals().to_counts().map(to_bigint);
         let counted = query(

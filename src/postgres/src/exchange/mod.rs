@@ -112,6 +112,17 @@ impl Access {
         url::place(&self.url)
     }
 
+    /// Returns the names of the other databases on the same server.
+    ///
+    /// # Errors
+    /// [`ExchangeError::Url`], [`ExchangeError::Database`].
+    pub async fn other_databases(&self) -> Result<Vec<String>, ExchangeError> {
+        let mut connection = self.connect().await?;
+        let names =
+            sqlx::query_scalar("SELECT datname::text FROM pg_database WHERE datname <> current_database()");
+        Ok(names.fetch_all(&mut connection).await?)
+    }
+
     /// Connects without a limit for the duration of statements and transactions.
     async fn connect(&self) -> Result<Session, ExchangeError> {
         let servers = url::from_url(&self.url, self.password.as_deref(), &self.name)?;

@@ -25,17 +25,25 @@ pub(crate) fn put(statement: &mut Statement, row: &ClusterRow, exists: bool) -> 
     Ok(())
 }
 
-/// Records that the rows of the service were imported or have lost changes.
+/// Records that the rows of the service have lost changes.
 pub(crate) async fn mark_restored(connection: &mut Session) -> Result<(), StoreError> {
+    let row = load(connection).await?.unwrap_or_default();
+    replace(connection, &row.restored()).await
+}
+
+pub(crate) async fn load(connection: &mut Session) -> Result<Option<ClusterRow>, StoreError> {
     let stored = query("SELECT state FROM cluster_state")
-        .fetch_optional(&mut *connection)
+        .fetch_optional(connection)
         .await?;
-    let row = stored.as_ref().map(read).transpose()?.unwrap_or_default();
+    stored.as_ref().map(read).transpose()
+}
+
+pub(crate) async fn replace(connection: &mut Session, row: &ClusterRow) -> Result<(), StoreError> {
     query(
         "INSERT INTO cluster_state (only_row, state) VALUES (true, $1) \
          ON CONFLICT (only_row) DO UPDATE SET state = excluded.state",
     )
-    .bind(encode(&row.restored())?)
+    .bind(encode(row)?)
     .execute(connection)
     .await?;
     Ok(())

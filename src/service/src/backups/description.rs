@@ -92,6 +92,15 @@ impl Description {
         self.origins.iter().any(|own| origins.contains(own))
     }
 
+    /// Returns the time up to which the backup certainly has every change.
+    pub const fn complete_until(&self) -> Timestamp {
+        if self.is_stale {
+            Timestamp::EPOCH
+        } else {
+            self.created_at()
+        }
+    }
+
     /// Returns the time of the backup.
     pub const fn created_at(&self) -> Timestamp {
         Timestamp::from_millis(self.created_at_ms)

@@ -97,11 +97,37 @@ impl Location {
         let Self::Directory(path) = self else {
             return Ok(());
         };
-        let space = Space::of(path).map_err(|source| unusable(path, source))?;
-        if space.available < bytes.saturating_add((space.total / 10).clamp(64 << 20, 2 << 30)) {
+        if spare_space(path)? < bytes.max(1) {
             return Err(unusable(path, io::ErrorKind::StorageFull.into()));
         }
         Ok(())
+    }
+
+    /// Returns the room beyond the reserve of a replica, if this is an existing directory on the same disk as `other`.
+    pub(super) fn spare_space_beside(&self, other: &Path) -> Result<Option<u64>, BackupError> {
+        let Self::Directory(path) = self else {
+            return Ok(None);
+        };
+        let own = match fs::metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            found => found.map_err(|source| unusable(path, source))?,
+        };
+        let others = fs::metadata(other).map_err(|source| unusable(other, source))?;
+        (own.dev() == others.dev()).then(|| spare_space(path)).transpose()
+    }
+
+    /// Returns true if this is a directory that the process may not create or write.
+    pub(super) fn is_read_only(&self) -> bool {
+        let Self::Directory(path) = self else {
+            return false;
+        };
+        let probe = fs::create_dir_all(path).and_then(|()| tempfile::tempfile_in(path));
+        probe.is_err_and(|error| {
+            matches!(
+                error.kind(),
+                io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::PermissionDenied
+            )
+        })
     }
 
     /// Returns true if backups certainly leave this machine. Another local disk is lost with it, and a container's own files sooner.
@@ -176,6 +202,12 @@ impl Location {
             }
         }
     }
+}
+
+fn spare_space(path: &Path) -> Result<u64, BackupError> {
+    let space = Space::of(path).map_err(|source| unusable(path, source))?;
+    let reserve = (space.total / 10).clamp(64 << 20, 2 << 30);
+    Ok(space.available.saturating_sub(reserve))
 }
 
 fn unusable(path: &Path, source: io::Error) -> BackupError {

@@ -5,6 +5,7 @@
 //! last, after the dump was read back completely. So a dump without one is not verified.
 //!
 //! Storage nodes keep backups too: `sealed` is their format, `on_nodes` hands them out, and `collector` gets them back.
+//! `rehearsal` lets a collector reach the nodes of a running cluster.
 
 mod bucket;
 mod checksum;
@@ -17,6 +18,7 @@ mod leftovers;
 mod location;
 mod metrics;
 mod on_nodes;
+mod rehearsal;
 mod retention;
 mod schedule;
 pub mod sealed;
@@ -25,6 +27,7 @@ mod transfer;
 mod upgrade;
 mod writing;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use tokio::sync::Semaphore;
@@ -39,8 +42,9 @@ pub use location::Location;
 pub use metrics::BackupMetrics;
 pub(crate) use on_nodes::RecoveredBackup;
 pub use on_nodes::{NodeBackupSettings, NodeBackups};
+pub use rehearsal::Rehearsal;
 pub use retention::{is_due, surplus};
-pub use schedule::ScheduledBackups;
+pub use schedule::{ScheduleSettings, ScheduledBackups};
 pub use store::{BackupStore, StoredBackup, WrittenBackup};
 pub use upgrade::UpgradeBackup;
 
@@ -49,6 +53,8 @@ pub use upgrade::UpgradeBackup;
 pub struct BackupSettings {
     /// Directory or bucket.
     pub location: Location,
+    /// Directory of the embedded database. Scheduled backups on the same disk leave room for it.
+    pub database_directory: Option<PathBuf>,
     /// Name of this replica.
     pub replica: String,
     /// Names of the place where this replica runs. Backups from elsewhere may be those of the cluster that this one was copied from.
@@ -63,6 +69,7 @@ impl From<Location> for BackupSettings {
     fn from(location: Location) -> Self {
         Self {
             location,
+            database_directory: None,
             replica: String::new(),
             origins: vec![String::new()],
             is_group_readable: false,

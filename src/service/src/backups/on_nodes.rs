@@ -3,7 +3,7 @@
 //! A node gets its backup from the replica that it talks to anyway, so no leader is involved, and the node needs no open port.
 //! A replica writes one only when such a node is due.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
@@ -28,8 +28,9 @@ use zephyrfs_runtime::clock;
 use super::dump_file::DumpWriter;
 use super::error::BackupError;
 use super::location::Location;
+use super::rehearsal::Rehearsal;
 use super::sealed::{self, Header, Sealer};
-use super::writing::{AbandonOnDrop, WriteFailed, dump_into, in_thread};
+use super::writing::{AbandonOnDrop, WriteFailed, dump_into, in_thread, state_bytes, timeline_of};
 use crate::base::{Base, ServiceError, Settings};
 use crate::placement::Placer;
 
@@ -64,6 +65,10 @@ pub struct NodeBackups {
     /// The newest one is last.
     prepared: Mutex<VecDeque<Prepared>>,
     is_wanted: Notify,
+    /// The nodes that have reported a backup.
+    keepers: RwLock<BTreeSet<NodeId>>,
+    /// The dry run of a recovery.
+    pub rehearsal: Rehearsal,
 }
 
 /// A verified backup that nodes can fetch.
@@ -104,6 +109,8 @@ impl NodeBackups {
             holders: RwLock::default(),
             prepared: Mutex::default(),
             is_wanted: Notify::new(),
+            keepers: RwLock::default(),
+            rehearsal: Rehearsal::default(),
         })
     }
 
@@ -118,11 +125,18 @@ impl NodeBackups {
             .node_backup_schedule(sealed::short_digest(self.key_id()?))
     }
 
+    /// Returns true if a node should report its backups, to get a new one or to return them.
     pub(crate) fn is_due(&self, node: &str) -> bool {
-        self.holders
-            .read()
+        let holders = self.holders.read();
+        holders
             .iter()
             .any(|(holder, is_due)| *is_due && holder.as_str() == node)
+            || self.wants_back(node)
+    }
+
+    /// Returns true if a node should offer its backups to the dry run of a recovery.
+    pub(crate) fn wants_back(&self, node: &str) -> bool {
+        self.keepers.read().iter().any(|keeper| keeper.as_str() == node) && self.rehearsal.is_running()
     }
 
     /// Checks the labels that a node has reported, and offers it a new backup if it needs one.
@@ -236,6 +250,8 @@ impl NodeBackups {
                         .into_iter()
                         .map(|node| (node.id.clone(), is_due(node.row)));
                     *self.holders.write() = chosen.collect();
+                    let keepers = nodes.nodes().filter(|node| node.row.kept_backup().is_some());
+                    *self.keepers.write() = keepers.map(|node| node.id.clone()).collect();
                 }
                 Err(error) => tracing::debug!(%error, "Cannot choose the nodes for backups"),
             }
@@ -304,14 +320,14 @@ async fn write(
         source,
     };
     // A backup must not fill the disk of the replica.
-    let stored = engine.storage().await?.bytes_on_disk;
-    let rows = stored.iter().filter(|(content, _)| *content != "log");
-    Location::Directory(scratch.clone()).check_space(rows.map(|(_, bytes)| bytes).sum())?;
+    Location::Directory(scratch.clone()).check_space(state_bytes(engine).await?)?;
 
     let file = tempfile::tempfile_in(scratch).map_err(failed)?;
     let mut sealer = Sealer::begin(&file, key, header).map_err(failed)?;
     let mut dump = DumpWriter::begin(sealer.dump(), NAME).map_err(BackupError::from)?;
     let index = dump_into(engine, abandoned, |rows| dump.add_all(rows)).await?;
+    let timeline = timeline_of(engine, header.created_at).await?;
+    dump.add_timeline(timeline.as_ref()).map_err(BackupError::from)?;
     dump.finish(index).map_err(BackupError::from)?;
     sealer.finish().map_err(failed)?;
 

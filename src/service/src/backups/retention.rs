@@ -35,6 +35,33 @@ pub fn surplus(backups: &[StoredBackup], cluster_id: &str, keep: usize, now: Tim
     surplus.map(|(_, name)| (*name).clone()).collect()
 }
 
+/// Returns the oldest scheduled backups of a cluster that must go, so that the others take no more room than they leave to the
+/// database. `spare` is that room now. The last backup, and those around a rollback, always stay.
+pub(super) fn over_budget(
+    backups: &[StoredBackup],
+    cluster_id: &str,
+    mut spare: u64,
+    now: Timestamp,
+) -> Vec<String> {
+    let is_own = |backup: &&StoredBackup| {
+        let description = backup.description.as_ref();
+        description.is_some_and(|found| found.is_scheduled && found.cluster_id == cluster_id)
+    };
+    let mut taken: u64 = backups.iter().filter(is_own).map(|backup| backup.bytes).sum();
+    let mut deleted = Vec::new();
+    for name in surplus(backups, cluster_id, 1, now).into_iter().rev() {
+        if taken <= spare {
+            break;
+        }
+        let found = backups.iter().find(|backup| backup.name == name);
+        let bytes = found.map_or(0, |backup| backup.bytes);
+        taken -= bytes;
+        spare = spare.saturating_add(bytes);
+        deleted.push(name);
+    }
+    deleted
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -44,7 +71,22 @@ mod tests {
 
     use super::super::description::Description;
     use super::super::store::StoredBackup;
-    use super::{is_due, surplus};
+    use super::{is_due, over_budget, surplus};
+
+    #[test]
+    fn backups_take_no_more_room_than_they_leave() {
+        let at = Timestamp::from_millis;
+        let backups = [1, 2, 3, 4].map(|time| StoredBackup {
+            name: time.to_string(),
+            bytes: 10,
+            modified_at: at(time),
+            description: Some(Description::new("c".to_owned(), at(time), true)),
+        });
+        for (spare, deleted) in [(40, &[][..]), (39, &["1"]), (0, &["1", "2"])] {
+            assert_eq!(over_budget(&backups, "c", spare, at(9)), deleted, "{spare}");
+        }
+        assert!(over_budget(&backups[..1], "c", 0, at(9)).is_empty());
+    }
 
     #[test]
     fn backup_is_due_after_the_interval_and_after_a_wrong_clock() {

@@ -9,6 +9,7 @@ use object_store::path::Path;
 use object_store::{Error as AccessError, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload};
 use zephyrfs_core::DumpDigest;
 use zephyrfs_core::EncodedRows;
+use zephyrfs_core::row::Timeline;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 
 use super::description::Description;
@@ -194,6 +195,14 @@ impl NewBackup<'_> {
     /// [`WriteError`].
     pub fn add(&mut self, rows: &EncodedRows) -> Result<(), WriteError> {
         self.writer.add_all(rows)
+    }
+
+    /// Adds the history of the state, after the rows. Blocks.
+    ///
+    /// # Errors
+    /// [`WriteError`].
+    pub fn add_timeline(&mut self, timeline: Option<&Timeline>) -> Result<(), WriteError> {
+        self.writer.add_timeline(timeline)
     }
 
     /// Completes the backup of the state at `index`, and reads it back. `is_abandoned` ends that early. Blocks.

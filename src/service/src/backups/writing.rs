@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 use zephyrfs_core::command::UpdateCluster;
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, EngineError, Freshness};
+use zephyrfs_core::row::Timeline;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{EncodedRows, Engine, ReadSet};
 use zephyrfs_runtime::panics;
@@ -19,14 +21,17 @@ use super::description::Description;
 use super::dump_file::WriteError;
 use super::error::BackupError;
 use super::location::Location;
-use super::retention::surplus;
-use super::store::{BackupStore, WrittenBackup};
+use super::retention::{over_budget, surplus};
+use super::store::{BackupStore, StoredBackup, WrittenBackup};
 use crate::base::{RequestContext, ServiceError, local, translate, wait_until};
 
 /// Time for a replica to apply all acknowledged writes before its backup counts as stale.
 const CATCH_UP_TIME: Duration = Duration::from_secs(10);
 
-/// Longest time for which a backup delays an upgrade.
+/// Interval at which the space for the database is compared with that of the backups beside it.
+const ROOM_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// A backup before an upgrade that takes longer counts as failed, and is repeated.
 const UPGRADE_BACKUP_TIME: Duration = Duration::from_hours(1);
 
 /// Error that prevented the work with backups.
@@ -96,27 +101,78 @@ impl Backups {
     /// [`ServiceError`].
     pub async fn scheduled_backup(&self, keep: usize) -> Result<Timestamp, ServiceError> {
         let now = self.base.now();
+        if self.spare_space().await?.is_some() {
+            self.check_space().await?;
+        }
         self.write_backup(true).await?;
-        let pruned = self.delete_surplus_backups(keep).await;
+        let pruned = self
+            .delete_surplus_backups(keep)
+            .await
+            .and(self.make_room().await);
         if let Err(error) = pruned {
             error!(%error, "Cannot delete old backups; they take up space until a later backup succeeds");
         }
         Ok(now)
     }
 
-    /// Returns the time of the newest scheduled backup of this cluster. One from the future has the time of a wrong clock, and
-    /// does not count.
-    ///
-    /// # Errors
-    /// [`ServiceError::Unavailable`].
-    pub async fn last_scheduled_backup(&self) -> Result<Option<Timestamp>, ServiceError> {
+    /// Deletes old scheduled backups when the database on the same disk needs their space, for ever. Former leaders have some too.
+    pub async fn leave_room_for_database(&self) {
+        loop {
+            sleep(ROOM_CHECK_INTERVAL).await;
+            if let Err(error) = self.make_room().await {
+                tracing::debug!(%error, "Cannot check the space that backups take");
+            }
+        }
+    }
+
+    async fn make_room(&self) -> Result<(), ServiceError> {
+        let Some(spare) = self.spare_space().await? else {
+            return Ok(());
+        };
+        let (location, cluster_id, origins, now) = self.backup_context();
+        in_thread(async move || {
+            let store = BackupStore::open(&location)?;
+            let mut stored = store.list().await?;
+            stored.retain(|backup| !is_of_a_copy(backup, &cluster_id, &origins));
+            for name in over_budget(&stored, &cluster_id, spare, now) {
+                store.delete(&name).await?;
+                warn!(name, "Old backup deleted early, to leave room for the database; move backup.location to another disk");
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns the bytes that are free beyond the replica's reserve; `None` unless the backups are on the disk of its database.
+    async fn spare_space(&self) -> Result<Option<u64>, ServiceError> {
+        let Some(database) = self.settings.database_directory.clone() else {
+            return Ok(None);
+        };
+        let location = self.settings.location.clone();
+        in_thread(async move || Ok(location.spare_space_beside(&database)?)).await
+    }
+
+    /// No operator has asked for the next backup, so it must not fill a disk.
+    async fn check_space(&self) -> Result<(), ServiceError> {
+        let engine = Arc::clone(&self.base.engine);
+        let location = self.settings.location.clone();
+        in_thread(async move || {
+            location.prepare()?;
+            Ok(location.check_space(2 * state_bytes(&*engine).await?)?)
+        })
+        .await
+    }
+
+    /// Returns the time of the newest scheduled backup of this cluster, or with `or_manual` of one from `backup create`. One from
+    /// the future has the time of a wrong clock, and does not count.
+    pub(super) async fn last_backup(&self, or_manual: bool) -> Result<Option<Timestamp>, ServiceError> {
         let (location, cluster_id, origins, now) = self.backup_context();
         in_thread(async move || {
             location.prepare()?;
             let stored = BackupStore::open(&location)?.list().await?;
             let verified = stored.into_iter().filter_map(|backup| backup.description);
             let own = verified.filter(|description| {
-                description.is_scheduled
+                (description.is_scheduled || or_manual && !description.is_before_upgrade)
                     && description.cluster_id == cluster_id
                     && description.is_from(&origins)
             });
@@ -132,10 +188,7 @@ impl Backups {
             let store = BackupStore::open(&location)?;
             let mut stored = store.list().await?;
             let listed = stored.len();
-            stored.retain(|backup| {
-                let description = backup.description.as_ref();
-                description.is_none_or(|found| !found.is_scheduled || found.cluster_id != cluster_id || found.is_from(&origins))
-            });
+            stored.retain(|backup| !is_of_a_copy(backup, &cluster_id, &origins));
             if stored.len() < listed {
                 warn!(
                     backups = listed - stored.len(),
@@ -175,15 +228,7 @@ impl Backups {
     /// Writes a backup that the schedule does not delete. Waits for one that is being written.
     pub(super) async fn write_before_upgrade(&self) -> Result<(), ServiceError> {
         let writing = async {
-            // No operator has asked for this backup, so it must not fill the disk of the replica.
-            let (engine, location) = (Arc::clone(&self.base.engine), self.settings.location.clone());
-            in_thread(async move || {
-                let stored = engine.storage().await?.bytes_on_disk;
-                let rows = stored.iter().filter(|(content, _)| *content != "log");
-                location.prepare()?;
-                Ok(location.check_space(rows.map(|(_, bytes)| 2 * bytes).sum())?)
-            })
-            .await?;
+            self.check_space().await?;
             // The semaphore is never closed.
             let permit = Arc::clone(&self.permit)
                 .acquire_owned()
@@ -239,6 +284,36 @@ impl Backups {
     }
 }
 
+/// Returns true if a cluster with the same id has written a scheduled backup elsewhere.
+fn is_of_a_copy(backup: &StoredBackup, cluster_id: &str, origins: &[String]) -> bool {
+    let description = backup.description.as_ref();
+    description
+        .is_some_and(|found| found.is_scheduled && found.cluster_id == cluster_id && !found.is_from(origins))
+}
+
+/// Returns the size of the rows on the engine's disk. A backup is about as large.
+pub(super) async fn state_bytes(engine: &dyn Engine) -> Result<u64, EngineError> {
+    let stored = engine.storage().await?.bytes_on_disk;
+    let rows = stored.iter().filter(|(content, _)| *content != "log");
+    Ok(rows.map(|(_, bytes)| bytes).sum())
+}
+
+/// Returns the timeline for a dump that has just been written. Read earlier, it could vouch for versions that the dump lacks.
+pub(super) async fn timeline_of(
+    engine: &dyn Engine,
+    complete_until: Timestamp,
+) -> Result<Option<Timeline>, EngineError> {
+    if engine.status().version.current < Version::TIMELINE {
+        return Ok(None);
+    }
+    let reads = ReadSet {
+        cluster: true,
+        ..ReadSet::default()
+    };
+    let cluster = engine.view(reads, local()).await?.value.cluster;
+    Ok(cluster.and_then(|cluster| cluster.timeline(complete_until)))
+}
+
 /// Works with backups in a thread of its own, because a directory on a network can hang.
 pub(super) async fn in_thread<T: Send + 'static>(
     work: impl AsyncFnOnce() -> Result<T, WriteFailed> + Send + 'static,
@@ -284,6 +359,10 @@ async fn write(
         .create(description.created_at())
         .map_err(BackupError::from)?;
     let index = dump_into(engine, abandoned, |rows| backup.add(rows)).await?;
+    let timeline = timeline_of(engine, description.complete_until()).await?;
+    backup
+        .add_timeline(timeline.as_ref())
+        .map_err(BackupError::from)?;
     let is_abandoned = || abandoned.load(Ordering::Relaxed);
     let value = backup.finish(index, replica, description, is_abandoned).await?;
     Ok(At { index, value })

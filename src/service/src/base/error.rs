@@ -152,6 +152,16 @@ pub enum ServiceError {
         /// In RFC 3339.
         earliest: String,
     },
+    /// Files are requested as of a moment whose changes a restore has lost.
+    #[error(
+        "the changes between {from} and {until} were lost when the coordinator was restored; choose a moment outside of that time"
+    )]
+    HistoryLost {
+        /// Time of the backup, in RFC 3339.
+        from: String,
+        /// Time of the restore, in RFC 3339.
+        until: String,
+    },
     /// A file is requested as of a moment whose version an operator has purged.
     #[error("the version of {file:?} at that moment was purged")]
     VersionPurged {
@@ -249,6 +259,7 @@ impl ServiceError {
             | Self::TooManyWatchers { .. }
             | Self::TooOld { .. }
             | Self::HistoryGone { .. }
+            | Self::HistoryLost { .. }
             | Self::VersionPurged { .. }
             | Self::WatchInterrupted { .. }
             | Self::UnknownOutcome { .. }

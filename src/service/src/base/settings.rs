@@ -61,6 +61,8 @@ section! {
         is_on_hold: bool = false,
         /// Interval of backups on storage nodes; `None` if they are off.
         node_backup_interval: Option<Duration> = None,
+        /// Another tool copies the backups or the database to another machine.
+        are_backups_copied: bool = false,
     }
 }
 

@@ -72,6 +72,7 @@ impl DirectoryKeeper {
                 .filter(|recovered| self.backups.has_newer(&backups, *recovered))
                 .map(|recovered| recovered.cluster),
         };
+        let return_backups = self.backups.wants_back(node.as_str());
         if row.knowledge.as_deref() != Some(&knowledge) {
             let command = Command::RecordKnowledge(RecordKnowledge { node, knowledge });
             self.base.propose(command, None, context.deadline).await?;
@@ -79,6 +80,7 @@ impl DirectoryKeeper {
         Ok(wire::ReportKnowledgeResponse {
             must_renew: row.capabilities.contains_key(JOINED) && self.is_outdated(&certificates),
             backup: review.offer.map(|label| label.to_string()).unwrap_or_default(),
+            return_backups,
         })
     }
 

@@ -15,7 +15,7 @@ use zephyrfs_runtime::clock;
 use zephyrfs_runtime::prefix::END;
 
 use super::Files;
-use super::history::{Past, Selection, gone};
+use super::history::{Past, Selection, gone, lost};
 use crate::base::validate::{id, invalid, page_size, plain_text};
 use crate::base::{
     RequestContext, ServiceError, decode_token_pair, encode_token_pair, has_passed, local_at, time_left,
@@ -111,7 +111,7 @@ impl Lister<'_> {
         late.retain(|(start, _)| at < *start);
         // If several histories start at the same time, the error names the outermost prefix.
         let Some(&(start, prefix)) = late.iter().rev().max_by_key(|(start, _)| *start) else {
-            return Ok(());
+            return self.check_gap(at, retention, now);
         };
         if self.request.with_later {
             self.page.history_start = Some(start);
@@ -120,6 +120,7 @@ impl Lister<'_> {
         if !self.skips_unknown() || !roots.iter().any(|root| is_known(root.trim_end_matches(END))) {
             return Err(gone(prefix, start));
         }
+        self.check_gap(at, retention, now)?;
         let page = &mut self.page;
         page.items.retain(|entry| is_known(entry.id.parts().0));
         page.folders.retain(|folder| is_known(&folder.prefix));
@@ -127,6 +128,21 @@ impl Lister<'_> {
         let prefixes = late.into_iter();
         page.unknown
             .extend(prefixes.map(|(start, prefix)| unknown(prefix, false, &gone(prefix, start))));
+        Ok(())
+    }
+
+    /// Refuses a moment between a backup and its restore, for which no file's state is known.
+    fn check_gap(
+        &mut self,
+        at: Timestamp,
+        retention: Retention<'_>,
+        now: Timestamp,
+    ) -> Result<(), ServiceError> {
+        match retention.gap_at(at) {
+            Some(gap) if self.request.with_later => self.page.history_start = Some(gap.until.min(now)),
+            Some(gap) => return Err(lost(gap, now)),
+            None => {}
+        }
         Ok(())
     }
 

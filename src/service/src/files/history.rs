@@ -50,6 +50,13 @@ pub(super) fn gone(prefix: &str, earliest: Timestamp) -> ServiceError {
     }
 }
 
+pub(super) fn lost(gap: zephyrfs_core::row::Gap, now: Timestamp) -> ServiceError {
+    ServiceError::HistoryLost {
+        from: to_text(gap.from),
+        until: to_text(gap.until.min(now)),
+    }
+}
+
 fn is_same_version(one: &FileRow, other: &FileRow) -> bool {
     one.has_same_content(other) && one.current_since() == other.current_since()
 }

@@ -46,6 +46,8 @@ impl Health {
             full_disks: &status.full_disks,
             backups: BackupFacts {
                 are_failing: statistics.is_some_and(|statistics| statistics.backups_are_failing),
+                block_upgrade: statistics.is_some_and(|statistics| statistics.upgrade_backup_is_failing),
+                are_copied_elsewhere: self.base.configured.are_backups_copied,
                 last_external: scheduled.last.filter(|_| scheduled.is_external),
                 on_nodes: self.directory.backups.schedule(),
                 has_external_database: status.engine == "postgres",

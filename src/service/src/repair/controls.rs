@@ -92,6 +92,10 @@ impl Repairer {
         self.findings.set_wide_prefixes(prefixes);
     }
 
+    pub(crate) fn report_upgrade_backup_failing(&self, is_failing: bool) {
+        self.findings.set_upgrade_backup_failing(is_failing);
+    }
+
     /// Pauses, resumes or throttles repair. Returns a description of the result.
     ///
     /// # Errors

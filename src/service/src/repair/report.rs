@@ -43,6 +43,8 @@ pub struct RepairReport {
     pub backups_are_failing: bool,
     /// Scheduled backups.
     pub backups: BackupSchedule,
+    /// The upgrade of the data version waits, because its backup has failed.
+    pub upgrade_backup_is_failing: bool,
     /// Different numbers of copies that policies ask for.
     pub policy_copies: BTreeSet<u32>,
     /// Descriptions of the tokens and policies that cover a neighbour.
@@ -160,6 +162,11 @@ impl RepairState {
         self.lock().report.backups = backups;
     }
 
+    /// Stores the result of the backup before an upgrade, likewise.
+    pub(crate) fn set_upgrade_backup_failing(&self, is_failing: bool) {
+        self.lock().report.upgrade_backup_is_failing = is_failing;
+    }
+
     /// Stores the different numbers of copies that policies ask for.
     pub(super) fn set_policy_copies(&self, policy_copies: BTreeSet<u32>) {
         self.lock().report.policy_copies = policy_copies;
@@ -244,6 +251,7 @@ impl TermReport {
                 bytes_assigned,
                 backups_are_failing: self.report.backups_are_failing,
                 backups: self.report.backups,
+                upgrade_backup_is_failing: self.report.upgrade_backup_is_failing,
                 ..RepairReport::default()
             },
         };
@@ -303,6 +311,8 @@ pub struct RepairStatistics {
     pub backups_are_failing: bool,
     /// Scheduled backups.
     pub backups: BackupSchedule,
+    /// The upgrade of the data version waits, because its backup has failed.
+    pub upgrade_backup_is_failing: bool,
     /// Different numbers of copies that policies ask for.
     pub policy_copies: BTreeSet<u32>,
     /// Descriptions of the tokens and policies that cover a neighbour.
@@ -332,6 +342,7 @@ impl From<RepairReport> for RepairStatistics {
             chunks_awaiting_backup: report.chunks_awaiting_backup,
             backups_are_failing: report.backups_are_failing,
             backups: report.backups,
+            upgrade_backup_is_failing: report.upgrade_backup_is_failing,
             policy_copies: report.policy_copies,
             wide_prefixes: report.wide_prefixes,
         }

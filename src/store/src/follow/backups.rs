@@ -162,7 +162,7 @@ impl Backups {
                 return Ok(());
             };
             if wanted.offset == 0 {
-                tracing::info!("Returning a backup, from which the coordinator is being recovered");
+                tracing::info!("Returning a backup to a recovery of the coordinator, or to its dry run");
             }
             request.part = Some(wanted.clone());
             let shelf = self.shelf();

@@ -267,6 +267,9 @@ impl Follower {
         if let Some(label) = BackupLabel::parse(&response.backup) {
             backups.accept(label);
         }
+        if response.return_backups {
+            backups.give_back(&links).await?;
+        }
         Ok(())
     }
 }

@@ -387,6 +387,8 @@ impl Plan {
             repair_delay_last: beat * 6,
             quarantine: beat * 12,
             upload_timeout: beat * 12,
+            // Most stories have no place for backups, and expect no warning.
+            are_backups_copied: true,
             ..Settings::default()
         };
         if self.has_default_delays {

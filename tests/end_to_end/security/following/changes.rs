@@ -168,6 +168,7 @@ async fn folder_without_a_recovery_key_is_completed() {
             site.addresses(&[1])
         ))
         .await;
+    site.settings.push("backup.copied_elsewhere=false");
     site.start(&[1]).await;
     let store = site.join("node").await;
     site.until_succeeds("echo kept | coordinator file put - --id kept --durability 1")

@@ -79,6 +79,64 @@ async fn revocation_reaches_the_nodes_long_before_the_next_round() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn dry_run_beside_the_cluster_fetches_a_backup_from_a_node_and_changes_nothing() {
+    let mut site = Site::new();
+    site.init().await;
+    let stores = [site.join("n1").await];
+    site.until_succeeds("echo new | coordinator file put - --id new --durability 1")
+        .await;
+    site.until_backed_up(&stores).await;
+    let folder = async || {
+        site.shell
+            .ask("find cluster -type f -exec cksum {} + | sort")
+            .await
+    };
+    let before = folder().await;
+
+    let report = site.recover(&[1], "--dry-run --wait 0s").await.unwrap();
+    let words: Vec<_> = report.split_whitespace().collect();
+    assert!(words.windows(2).any(|pair| pair == ["Files", "1"]), "{report}");
+    assert_eq!(folder().await, before);
+
+    let key = site.shell.path("cluster/ca/recovery.key");
+    std::fs::write(key, EncryptionKey::generate().unwrap()).unwrap();
+    let command = format!(
+        "coordinator backup recover {} --dry-run --timeout 10s",
+        site.addresses(&[1])
+    );
+    let refusal = site.shell.run(&command).await.unwrap_err();
+    assert!(refusal.contains("the recovery key with which"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn recovery_from_an_older_file_keeps_the_revocations_that_a_node_has() {
+    let mut site = Site::new();
+    site.init().await;
+    let created = site
+        .until_succeeds("coordinator token create thief --role client")
+        .await;
+    let created: Value = serde_json::from_str(&created).unwrap();
+    let stores = [site.join("n1").await];
+    site.until_backed_up(&stores).await;
+    let earlier = backups_on(&stores[0]).pop().unwrap();
+    site.shell
+        .ask(&format!(
+            "cp {} earlier; coordinator token revoke {}",
+            earlier.display(),
+            created["id"]
+        ))
+        .await;
+    site.until_backed_up(&stores).await;
+
+    site.lose_everything().await;
+    let report = site.recover(&[1], "--from earlier --wait 1m").await.unwrap();
+    assert!(report.contains("token thief"), "{report}");
+    site.start(&[1]).await;
+    let tokens = site.until_succeeds("coordinator token list").await;
+    assert!(tokens.contains("n1") && !tokens.contains("thief"), "{tokens}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn newer_backup_that_turns_up_after_a_recovery_is_named_and_can_be_used() {
     let mut site = Site::new();
     site.init().await;

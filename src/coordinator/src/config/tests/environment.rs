@@ -112,3 +112,49 @@ fn database_url_selects_postgres_unless_type_is_set() {
     let by_file = setup().yaml("database: {url: 'postgres://h/d'}").config();
     assert_eq!(by_file.database.engine, DatabaseEngine::Redb);
 }
+
+#[test]
+fn tilde_in_any_path_is_the_home_directory() {
+    let with_tildes = || {
+        setup()
+            .file(
+                "/home/ann/z.yaml",
+                "data_path: ~/data\nbackup: {recovery_key_file: ~/key}",
+            )
+            .env("CONFIG_PATH", "~/z.yaml")
+            .env("BACKUP_LOCATION", "~/backups")
+    };
+    let config = with_tildes().env("HOME", "/home/ann").config();
+    assert_eq!(config.data_path.to_str(), Some("/home/ann/data"));
+    assert_eq!(config.backup_location().to_string(), "/home/ann/backups");
+    assert_eq!(config.backup.recovery_key_file, Some("/home/ann/key".into()));
+    let refusal = with_tildes().load().unwrap_err().to_string();
+    assert!(
+        refusal.contains("CONFIG_PATH") && refusal.contains("HOME"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn backups_are_scheduled_unless_an_operator_turns_them_off() {
+    let sample = || setup().yaml("backup: {interval: 0s}");
+    for (setup, is_on) in [
+        (setup(), true),
+        (sample(), true),
+        (sample().env("BACKUP_INTERVAL", "0"), false),
+        (sample().env("BACKUP_SCHEDULED", "false"), false),
+    ] {
+        assert_eq!(setup.config().backup_schedule().is_some(), is_on);
+    }
+    let on_postgres = || setup().env("DATABASE_URL", "postgres://h/d");
+    for (setup, may_be_read_only) in [
+        (setup(), false),
+        (on_postgres(), true),
+        (on_postgres().env("BACKUP_LOCATION", "/backups"), false),
+    ] {
+        assert_eq!(
+            setup.config().backup_schedule().unwrap().may_be_read_only,
+            may_be_read_only
+        );
+    }
+}

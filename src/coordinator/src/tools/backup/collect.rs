@@ -1,11 +1,13 @@
-//! Listens in place of a lost replica, until the storage nodes have returned a backup.
+//! Waits until the storage nodes have returned a backup. They call a listener in place of a lost replica, or a [running one](super::rehearse).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
+use futures::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep};
 use zephyrfs_api::grpc::serve_recovery;
 use zephyrfs_cli::exit::CliError;
@@ -25,26 +27,30 @@ use crate::config::Config;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_hours(24);
+/// The nodes of a running cluster answer with their next heartbeat.
+const DRY_RUN_TIMEOUT: Duration = Duration::from_mins(2);
 /// The first node may have only an old backup.
 const USUAL_NODES: u8 = 2;
 /// A working cluster replaces its backups within this time, even if no file changes.
 const MAX_GAP: Millis = MAX_AGE.plus(Millis::from_seconds(24 * 3_600));
 
 const NO_OFFER: &str = "no node has offered a backup; check that the nodes reach this port, that no replica still \
-    serves them, and that you have the CA and the recovery key with which the last backup was made";
+    serves them, and that you have the CA and the recovery key with which the last backup was made. A dry run beside a \
+    running cluster needs nodes of 0.20 or later instead of the port";
 
 /// Options that say which offers of the nodes to wait for.
-#[derive(Args)]
+#[derive(Args, Clone)]
 pub(super) struct Waiting {
     /// Number of nodes that must offer a backup [default: 2, or 1 if only one node has kept backups]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..))]
     nodes: Option<u8>,
     /// Time to wait after that for further nodes, which may have a newer backup
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = values::with_unit)]
-    wait: Duration,
-    /// Give up if too few nodes have offered a backup after this time
-    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = values::with_unit)]
-    timeout: Duration,
+    pub(super) wait: Duration,
+    /// Give up if too few nodes have offered a backup after this time; a dry run waits 2m unless you set it [default: 24h]
+    #[arg(long, value_name = "DURATION", value_parser = values::with_unit)]
+    timeout: Option<Duration>,
     /// Accept a backup although a node offers a newer one that it does not send, or has seen the cluster run for more than
     /// eight days after it
     #[arg(long)]
@@ -57,25 +63,27 @@ pub(super) struct Waiting {
 /// A backup, and the nodes that have called.
 pub(super) struct Collected {
     pub(super) file: File,
+    /// The newer backups of other clusters, which `--cluster` has passed over.
+    pub(super) newer: Vec<File>,
     pub(super) nodes: BTreeMap<String, CallingNode>,
 }
 
-pub(super) async fn collect(
+fn scratch_failed(path: &Path, source: std::io::Error) -> CliError {
+    let path = path.to_owned();
+    local(BackupError::Scratch { path, source })
+}
+
+fn scratch_file(path: &Path) -> Result<File, CliError> {
+    let file = std::fs::create_dir_all(path).and_then(|()| tempfile::tempfile_in(path));
+    file.map_err(|source| scratch_failed(path, source))
+}
+
+/// Listens on the gRPC port. The future passes the calls of nodes to the collector, until it fails.
+pub(super) fn listen(
     config: &Config,
-    key: &EncryptionKey,
-    waiting: &Waiting,
+    collector: &Arc<Collector>,
     output: &mut Output<'_>,
-) -> Result<Collected, CliError> {
-    let path = config.scratch_path();
-    let failed = |source| {
-        local(BackupError::Scratch {
-            path: path.clone(),
-            source,
-        })
-    };
-    let file = std::fs::create_dir_all(&path)
-        .and_then(|()| tempfile::tempfile_in(&path))
-        .map_err(failed)?;
+) -> Result<LocalBoxFuture<'static, CliError>, CliError> {
     let tls = Tls::load(config).map_err(local)?.acceptor(Port::Grpc);
     let port = config.grpc.port;
     let listener = zephyrfs_server::listen(config.grpc.listen_address, port).map_err(|error| {
@@ -83,14 +91,101 @@ pub(super) async fn collect(
             "cannot listen on port {port}, which the storage nodes call: {error}"
         ))
     })?;
-    let collector = Arc::new(Collector::new(key.clone()));
     output.note(&format!("waiting for storage nodes on port {port}"));
+    let serving = serve_recovery(listener, tls, Arc::clone(collector));
+    Ok(Box::pin(async move {
+        serving
+            .await
+            .map_or_else(local, |()| local("the listener for the nodes has ended"))
+    }))
+}
 
+/// Returns the backups on the nodes that are newer than a time. Waits at most `wait` for their offers.
+pub(super) async fn newer_backups(
+    config: &Config,
+    key: &EncryptionKey,
+    after: Timestamp,
+    wait: Duration,
+    output: &mut Output<'_>,
+) -> Result<Vec<File>, CliError> {
+    let collector = Arc::new(Collector::new(key.clone()));
+    let serving = listen(config, &collector, output)?;
+    output.note("they may have a newer backup, with later revocations");
     let fetching = async {
-        waiting.for_offers(&collector, output).await?;
+        let began = Instant::now();
+        while began.elapsed() < wait && !have_all_offered(&collector.nodes()) {
+            sleep(CHECK_INTERVAL).await;
+        }
+        fetch_newer(
+            &collector,
+            after,
+            &BTreeSet::new(),
+            &config.scratch_path(),
+            output,
+        )
+        .await
+    };
+    tokio::select! {
+        error = serving => Err(error),
+        fetched = fetching => fetched,
+    }
+}
+
+/// Returns true if as many nodes have made an offer as have got the newest backup.
+fn have_all_offered(nodes: &BTreeMap<String, CallingNode>) -> bool {
+    let offers: Vec<_> = nodes.values().filter_map(|node| node.backups.last()).collect();
+    let newest = offers.iter().max();
+    newest.is_some_and(|newest| offers.len() >= usize::from(newest.holders))
+}
+
+/// Fetches the last backup of each cluster, if it is newer than a time and not among the `failures`.
+async fn fetch_newer(
+    collector: &Collector,
+    after: Timestamp,
+    failures: &BTreeSet<BackupLabel>,
+    scratch: &Path,
+    output: &mut Output<'_>,
+) -> Result<Vec<File>, CliError> {
+    let offered: BTreeSet<_> = collector
+        .nodes()
+        .into_values()
+        .flat_map(|node| node.backups)
+        .collect();
+    let newer = offered
+        .difference(failures)
+        .filter(|label| label.created_at_ms > after.as_millis());
+    let last: BTreeMap<_, _> = newer.map(|label| (label.cluster, label)).collect();
+    let mut files = Vec::new();
+    for label in last.into_values() {
+        let file = scratch_file(scratch)?;
+        let fetched = collector.fetch(label, &file).await;
+        if fetched.map_err(|source| scratch_failed(scratch, source))? {
+            files.push(file);
+        } else {
+            output.note(&format!(
+                "warning: no node has sent the backup of {}, so its revocations are undone",
+                time_of(label)
+            ));
+        }
+    }
+    Ok(files)
+}
+
+/// Fetches the best backup into a file in `scratch`, while `serving` passes the calls of nodes to the collector.
+pub(super) async fn collect(
+    collector: &Collector,
+    serving: LocalBoxFuture<'_, CliError>,
+    scratch: &Path,
+    waiting: &Waiting,
+    output: &mut Output<'_>,
+) -> Result<Collected, CliError> {
+    let failed = |source| scratch_failed(scratch, source);
+    let file = scratch_file(scratch)?;
+    let fetching = async {
+        waiting.for_offers(collector, output).await?;
         let mut failures = BTreeSet::new();
         loop {
-            let nodes = waiting.offers(&collector);
+            let nodes = waiting.offers(collector);
             let offered = nodes.values().flat_map(|node| node.backups.clone());
             let Some(newest) = offered.filter(|label| !failures.contains(label)).max() else {
                 return Err(CliError::Rejected(
@@ -105,7 +200,8 @@ pub(super) async fn collect(
             output.note(&format!("fetching the backup of {} ({size})", time_of(&newest)));
             file.set_len(0).map_err(failed)?;
             if collector.fetch(&newest, &file).await.map_err(failed)? {
-                return Ok(());
+                let time = Timestamp::from_millis(newest.created_at_ms);
+                return fetch_newer(collector, time, &failures, scratch, output).await;
             }
             // Otherwise a volunteer who disturbs the transfer could have an old backup restored.
             if !waiting.accept_old {
@@ -118,13 +214,14 @@ pub(super) async fn collect(
             failures.insert(newest);
         }
     };
-    tokio::select! {
-        Err(error) = serve_recovery(listener, tls, Arc::clone(&collector)) => return Err(local(error)),
+    let newer = tokio::select! {
+        error = serving => return Err(error),
         fetched = fetching => fetched?,
-    }
+    };
     Ok(Collected {
         file,
-        nodes: calling_nodes(&collector),
+        newer,
+        nodes: calling_nodes(collector),
     })
 }
 
@@ -144,6 +241,14 @@ fn time_of(label: &BackupLabel) -> String {
 }
 
 impl Waiting {
+    /// Returns the options with the defaults of a dry run.
+    pub(super) fn for_dry_run(&self) -> Self {
+        Self {
+            timeout: self.timeout.or(Some(DRY_RUN_TIMEOUT)),
+            ..self.clone()
+        }
+    }
+
     /// Returns the nodes that have called, without the backups that `--cluster` excludes.
     fn offers(&self, collector: &Collector) -> BTreeMap<String, CallingNode> {
         let mut nodes = calling_nodes(collector);
@@ -198,7 +303,9 @@ impl Waiting {
             }
             match self.reason_to_wait(&nodes) {
                 None if enough_since.get_or_insert_with(Instant::now).elapsed() >= self.wait => return Ok(()),
-                Some(reason) if began.elapsed() >= self.timeout => return Err(CliError::Rejected(reason)),
+                Some(reason) if began.elapsed() >= self.timeout.unwrap_or(TIMEOUT) => {
+                    return Err(CliError::Rejected(reason));
+                }
                 Some(reason) if reminded.elapsed() >= REMINDER_INTERVAL => {
                     output.note(&reason);
                     reminded = Instant::now();
@@ -314,7 +421,7 @@ mod tests {
             let waiting = Waiting {
                 nodes: None,
                 wait: Duration::ZERO,
-                timeout: Duration::ZERO,
+                timeout: None,
                 accept_old,
                 cluster: None,
             };

@@ -31,7 +31,7 @@ pub(super) struct Difference {
 
 /// Number of items, and the first names.
 #[derive(Default)]
-struct Names {
+pub(super) struct Names {
     count: usize,
     first: Vec<String>,
 }
@@ -116,14 +116,14 @@ impl Difference {
 }
 
 impl Names {
-    fn add(&mut self, name: &str) {
+    pub(super) fn add(&mut self, name: &str) {
         self.count += 1;
         if self.first.len() < SHOWN {
             self.first.push(display::text(name));
         }
     }
 
-    fn render(&self) -> String {
+    pub(super) fn render(&self) -> String {
         if self.first.is_empty() {
             return self.count.to_string();
         }

@@ -5,7 +5,9 @@ mod collect;
 mod difference;
 mod list;
 mod recover;
+mod rehearse;
 mod restore;
+mod revocations;
 
 use clap::{Args, Subcommand};
 use zephyrfs_cli::arguments::ClientArgs;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -11,17 +12,20 @@ use zephyrfs_cli::cluster::{ClusterFolder, Host, Layout};
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
 use zephyrfs_cli::{display, table};
-use zephyrfs_client::read_key;
+use zephyrfs_client::{CredentialArgs, EncryptionKey, read_key};
 use zephyrfs_core::directory::host_of;
 use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{NamedRow, RecoveryRow};
+use zephyrfs_core::row::RecoveryRow;
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_service::backups::CallingNode;
+use zephyrfs_server::CommandSignals;
 use zephyrfs_service::backups::sealed::{self, Contents, Header};
+use zephyrfs_service::backups::{CallingNode, Collector};
 use zephyrfs_tls::{Connector, unverified};
 
-use super::collect::{Collected, Waiting, collect};
+use super::collect::{Collected, Waiting, collect, listen};
+use super::rehearse::through_replicas;
+use super::revocations::{RevocationArgs, Search, grants_of_sealed};
 use crate::config::{Config, ConfigArgs, DatabaseEngine, TlsMode};
 use crate::tools::exchange::{Source, import_rows};
 use crate::tools::settings;
@@ -29,6 +33,11 @@ use crate::tools::settings;
 const PROBE_TIME: Duration = Duration::from_secs(5);
 /// Callers name themselves, and are not authenticated.
 const MAX_LATER_NODES: usize = 100;
+
+const CONSEQUENCES: &str = "Other changes after the backup are undone. Repeat them.\n\
+    A node that joined later needs a new invitation, even if it has not called yet and is not named here.\n\
+    Trimming, expiry and garbage collection wait until you run `coordinator deletions keep` or `approve`.\n\
+    If a lost replica turns up, do not start it with its old data: it would continue as a second cluster.\n";
 
 /// Rebuild a cluster whose replicas are all lost, from the backups on its storage nodes
 ///
@@ -48,8 +57,16 @@ pub(crate) struct RecoverCommand {
     /// Do not take an answer at this address for a replica, because a proxy or load balancer is there; repeatable
     #[arg(long, value_name = "HOST:PORT")]
     ignore_address: Vec<String>,
+    /// Change nothing, but fetch and verify the backup that a recovery would use. Also works while the cluster runs
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     waiting: Waiting,
+    #[command(flatten)]
+    revocations: RevocationArgs,
+    // Only for a dry run without hosts.
+    #[command(flatten)]
+    credentials: CredentialArgs,
     #[command(flatten)]
     config: ConfigArgs,
 }
@@ -69,7 +86,11 @@ impl RecoverCommand {
         };
         let given = self.from.as_deref().map(open).transpose()?;
         let Some(first) = self.hosts.first() else {
-            return self.recover_configured(given, BTreeSet::new(), output).await;
+            if self.dry_run {
+                return Box::pin(self.rehearse(given, BTreeSet::new(), &self.credentials, output)).await;
+            }
+            return Box::pin(self.recover_configured(given, BTreeSet::new(), &self.revocations, output))
+                .await;
         };
         let earlier = self.folder.layout()?;
         let first = earlier.resolve(first);
@@ -83,6 +104,9 @@ impl RecoverCommand {
             .chain(&layout.hosts)
             .map(Host::address)
             .collect();
+        if self.dry_run {
+            return Box::pin(self.rehearse_in_copy(given, &first, addresses, output)).await;
+        }
         self.refuse_if_any_answers(&addresses, &tls_connector()?).await?;
         for replica in layout.hosts.iter().filter(|_| !layout.postgres) {
             refuse_existing_data(&self.folder.path(&replica.name).join("data/coordinator.db"))?;
@@ -98,7 +122,8 @@ impl RecoverCommand {
         // The paths in a replica's configuration are relative to its folder.
         let start = std::env::current_dir().map_err(local)?;
         std::env::set_current_dir(self.folder.path(&first.name)).map_err(local)?;
-        self.recover_configured(given, addresses, output).await?;
+        let revocations = self.revocations.clone().relative_to(&start);
+        Box::pin(self.recover_configured(given, addresses, &revocations, output)).await?;
         std::env::set_current_dir(start).map_err(local)?;
 
         let others = &layout.hosts[1..];
@@ -114,24 +139,105 @@ impl RecoverCommand {
         ))
     }
 
+    /// Rehearses with folders that are written from `ca` alone, as after a disaster. They are temporary.
+    async fn rehearse_in_copy(
+        &self,
+        given: Option<File>,
+        first: &Host,
+        addresses: BTreeSet<String>,
+        output: &mut Output<'_>,
+    ) -> Result<(), CliError> {
+        // The folders contain keys, so an interruption must remove them too.
+        let mut stop = CommandSignals::defer().map_err(CliError::Signals)?;
+        let directory = tempfile::tempdir().map_err(local)?;
+        let copy = self.folder.copy_to(directory.path())?;
+        // Nothing is restored, so no database is needed.
+        let layout = Layout {
+            hosts: vec![first.clone()],
+            postgres: false,
+        };
+        copy.prepare_replica(first, &layout)?;
+        let credentials = copy.operator_credentials()?;
+        std::env::set_current_dir(copy.path(&first.name)).map_err(local)?;
+        tokio::select! {
+            result = Box::pin(self.rehearse(given, addresses, &credentials, output)) => result,
+            _ = stop.requested() => Err(local("the dry run was interrupted")),
+        }
+    }
+
+    /// Fetches and verifies a backup with the settings that are configured here, and reports it.
+    async fn rehearse(
+        &self,
+        given: Option<File>,
+        mut addresses: BTreeSet<String>,
+        credentials: &CredentialArgs,
+        output: &mut Output<'_>,
+    ) -> Result<(), CliError> {
+        let config = &settings::load(&self.config)?.config;
+        let key = recovery_key(config)?;
+        let mut is_running = false;
+        let (file, nodes) = if let Some(file) = given {
+            (file, BTreeMap::new())
+        } else {
+            if self.hosts.is_empty() {
+                addresses = grpc_addresses(config);
+            }
+            let running = self.answering(&addresses, &connector(config)?).await;
+            is_running = !running.is_empty();
+            let collector = Arc::new(Collector::new(key.clone()));
+            let serving = if is_running {
+                output.note(&format!(
+                    "asking the storage nodes through {}",
+                    running.join(", ")
+                ));
+                let scheme = if config.tls.mode == TlsMode::Off {
+                    "http"
+                } else {
+                    "https"
+                };
+                let urls: Vec<_> = running
+                    .iter()
+                    .map(|address| format!("{scheme}://{address}"))
+                    .collect();
+                through_replicas(&urls, &credentials.read().map_err(local)?, &collector)?
+            } else {
+                listen(config, &collector, output)?
+            };
+            let waiting = self.waiting.for_dry_run();
+            let collected = collect(&collector, serving, &std::env::temp_dir(), &waiting, output).await?;
+            (collected.file, collected.nodes)
+        };
+        let contents = sealed::inspect(&file, &self.backup_name(), &key).map_err(local)?;
+        // The replicas ask only the nodes that have backups.
+        let lists_silent = !is_running && self.from.is_none();
+        output.text(&format!(
+            "\n{}\nThis backup is intact, and a recovery would use it. Nothing was changed.\n",
+            describe(
+                &contents,
+                &nodes,
+                &later_nodes(&contents, &nodes),
+                lists_silent,
+                config
+            )
+        ))
+    }
+
+    fn backup_name(&self) -> String {
+        let given = self.from.as_ref();
+        given.map_or_else(|| "the backup".to_owned(), |path| path.display().to_string())
+    }
+
     /// Restores into the storage of the replica that is configured here. No replica may answer at `addresses`.
     async fn recover_configured(
         &self,
         given: Option<File>,
         mut addresses: BTreeSet<String>,
+        revocations: &RevocationArgs,
         output: &mut Output<'_>,
     ) -> Result<(), CliError> {
         let config = &settings::load(&self.config)?.config;
-        let Some(key_file) = &config.backup.recovery_key_file else {
-            return Err(local(
-                "name the HOST of each replica, or run this with the settings of a replica, including backup.recovery_key_file",
-            ));
-        };
-        let key = read_key(key_file).map_err(local)?;
-        let connector = match config.tls.mode {
-            TlsMode::Off => Connector::plain(),
-            TlsMode::Optional | TlsMode::Required => tls_connector()?,
-        };
+        let key = recovery_key(config)?;
+        let connector = connector(config)?;
         addresses.extend(
             config
                 .grpc
@@ -145,17 +251,18 @@ impl RecoverCommand {
             refuse_existing_data(&config.database_path())?;
         }
 
-        let Collected { file, nodes } = match given {
-            Some(file) => Collected {
+        let Collected { file, newer, nodes } = if let Some(file) = given {
+            Collected {
                 file,
+                newer: Vec::new(),
                 nodes: BTreeMap::new(),
-            },
-            None => collect(config, &key, &self.waiting, output).await?,
+            }
+        } else {
+            let collector = Arc::new(Collector::new(key.clone()));
+            let serving = listen(config, &collector, output)?;
+            collect(&collector, serving, &config.scratch_path(), &self.waiting, output).await?
         };
-        let name = self
-            .from
-            .as_ref()
-            .map_or_else(|| "the backup".to_owned(), |path| path.display().to_string());
+        let name = self.backup_name();
         let contents = sealed::inspect(&file, &name, &key).map_err(local)?;
         // The backup may know replicas that this copy of the folder does not, and one may have returned meanwhile.
         for replica in contents.replicas.values() {
@@ -169,25 +276,29 @@ impl RecoverCommand {
         }
         self.refuse_if_any_answers(&addresses, &connector).await?;
 
-        let calling = nodes.keys().map(|id| NodeId::from(id.as_str()));
-        let later_nodes: Vec<_> = calling
-            .filter(|id| !contents.nodes.contains(id))
-            .take(MAX_LATER_NODES)
-            .collect();
-        let report = report(&contents, &nodes, &later_nodes, config);
+        let (revocations, kept) = if revocations.undo_revocations {
+            Default::default()
+        } else {
+            let grants = grants_of_sealed(&file, &name, &key)?;
+            let mut search =
+                Search::begin(config, grants, contents.header.created_at, revocations, output).await?;
+            search.compare_sealed(&newer, &key, output);
+            if self.from.is_some() {
+                search.ask_nodes(&key, self.waiting.wait, output).await;
+            }
+            search.finish()
+        };
+
+        let later_nodes = later_nodes(&contents, &nodes);
+        let description = describe(&contents, &nodes, &later_nodes, true, config);
         let (_, dump) = sealed::open(&file, &name, &key).map_err(local)?;
-        let source =
-            Source::new(dump, 0).with_named_row(RecoveryRow::ID, mark(&contents.header, later_nodes));
+        let source = Source::new(dump, 0).amended(revocations, Some(mark(&contents.header, later_nodes)));
         import_rows(config, source, output).await?;
-        output.text(&report)
+        output.text(&format!("\n{description}\n{kept}{CONSEQUENCES}"))
     }
 
     /// A replica without a quorum refuses requests, but has newer data than a backup. So a handshake counts as an answer.
-    async fn refuse_if_any_answers(
-        &self,
-        addresses: &BTreeSet<String>,
-        connector: &Connector,
-    ) -> Result<(), CliError> {
+    async fn answering(&self, addresses: &BTreeSet<String>, connector: &Connector) -> Vec<String> {
         let probe = async |address: &String| {
             let opening = connector.open(host_of(address).trim_matches(['[', ']']), address);
             matches!(tokio::time::timeout(PROBE_TIME, opening).await, Ok(Ok(_))).then(|| address.clone())
@@ -195,14 +306,68 @@ impl RecoverCommand {
         let asked = addresses
             .iter()
             .filter(|address| !self.ignore_address.contains(address));
-        match join_all(asked.map(probe)).await.into_iter().flatten().next() {
+        join_all(asked.map(probe)).await.into_iter().flatten().collect()
+    }
+
+    async fn refuse_if_any_answers(
+        &self,
+        addresses: &BTreeSet<String>,
+        connector: &Connector,
+    ) -> Result<(), CliError> {
+        match self.answering(addresses, connector).await.first() {
             Some(address) => Err(CliError::Rejected(format!(
                 "a replica still answers at {}, so nothing was recovered. If it has the data but no quorum, use `coordinator recover`, \
                  which loses less. If it has started empty, stop it and move its data away. If it is a proxy or another server, add --ignore-address",
-                display::text(&address)
+                display::text(address)
             ))),
             None => Ok(()),
         }
+    }
+}
+
+fn recovery_key(config: &Config) -> Result<EncryptionKey, CliError> {
+    let Some(key_file) = &config.backup.recovery_key_file else {
+        return Err(local(
+            "name the HOST of each replica, or run this with the settings of a replica, including backup.recovery_key_file",
+        ));
+    };
+    read_key(key_file).map_err(local)
+}
+
+/// Returns the addresses at which the configured replica and its peers may serve nodes.
+fn grpc_addresses(config: &Config) -> BTreeSet<String> {
+    let mut addresses: BTreeSet<_> = config
+        .grpc
+        .public_addresses
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    if addresses.is_empty() {
+        let port = config.grpc.port;
+        let peers = config.cluster.peers.iter().map(ToString::to_string);
+        addresses.extend(peers.map(|peer| format!("{}:{port}", host_of(&peer))));
+        addresses.insert(
+            match config.grpc.listen_address.filter(|ip| !ip.is_unspecified()) {
+                Some(ip) => std::net::SocketAddr::new(ip, port).to_string(),
+                None => format!("localhost:{port}"),
+            },
+        );
+    }
+    addresses
+}
+
+fn later_nodes(contents: &Contents, nodes: &BTreeMap<String, CallingNode>) -> Vec<NodeId> {
+    let calling = nodes.keys().map(|id| NodeId::from(id.as_str()));
+    calling
+        .filter(|id| !contents.nodes.contains(id))
+        .take(MAX_LATER_NODES)
+        .collect()
+}
+
+fn connector(config: &Config) -> Result<Connector, CliError> {
+    match config.tls.mode {
+        TlsMode::Off => Ok(Connector::plain()),
+        TlsMode::Optional | TlsMode::Required => tls_connector(),
     }
 }
 
@@ -224,18 +389,19 @@ fn refuse_existing_data(database: &Path) -> Result<(), CliError> {
 }
 
 /// Returns the row that puts the deletions of the recovered cluster on hold.
-fn mark(backup: &Header, later_nodes: Vec<NodeId>) -> NamedRow {
-    NamedRow::Recovery(RecoveryRow {
+fn mark(backup: &Header, later_nodes: Vec<NodeId>) -> RecoveryRow {
+    RecoveryRow {
         later_nodes,
         lost_cluster: sealed::short_digest(&backup.cluster_id),
         backup_at: backup.created_at,
-    })
+    }
 }
 
-fn report(
+fn describe(
     contents: &Contents,
     nodes: &BTreeMap<String, CallingNode>,
     later_nodes: &[NodeId],
+    lists_silent_nodes: bool,
     config: &Config,
 ) -> String {
     let header = &contents.header;
@@ -259,7 +425,7 @@ fn report(
         .iter()
         .filter(|id| !nodes.contains_key(id.as_str()))
         .collect();
-    if !silent.is_empty() {
+    if lists_silent_nodes && !silent.is_empty() {
         let names = display::escaped(&first_names(&silent));
         fields.push(("Not heard from", format!("{names}; they may have a newer backup")));
     }
@@ -286,11 +452,5 @@ fn report(
             ),
         ));
     }
-    format!(
-        "\n{}\nChanges after the backup are undone, including revocations of tokens and certificates. Repeat them.\n\
-         A node that joined later needs a new invitation, even if it has not called yet and is not named here.\n\
-         Trimming, expiry and garbage collection wait until you run `coordinator deletions keep` or `approve`.\n\
-         If a lost replica turns up, do not start it with its old data: it would continue as a second cluster.\n",
-        table::fields(fields)
-    )
+    table::fields(fields)
 }

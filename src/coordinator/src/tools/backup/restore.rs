@@ -2,18 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::io::Read;
+use std::time::Duration;
 
 use clap::Args;
 use zephyrfs_cli::display;
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
+use zephyrfs_client::read_key;
+use zephyrfs_core::revocations::Revocations;
 use zephyrfs_core::units::Millis;
 use zephyrfs_service::backups::{BackupStore, StoredBackup};
 use zephyrfs_service::dump_file::{DumpEntry, DumpReadError, DumpReader};
 
 use super::difference::Difference;
 use super::list::stored;
-use crate::config::ConfigArgs;
+use super::revocations::{RevocationArgs, Search, grants_of_stored};
+use crate::config::{Config, ConfigArgs};
 use crate::tools::exchange::{CurrentData, Source, import_rows};
 use crate::tools::settings;
 
@@ -23,10 +27,14 @@ pub(super) const LATEST: &str = "latest";
 /// A cluster at other addresses whose last backup is older than this has moved, and does not run beside the newest one.
 const RIVAL_AGE: Millis = Millis::from_seconds(7 * 24 * 3_600);
 
+/// Time for the nodes to offer newer backups. They look for a coordinator every ten seconds.
+const NODE_WAIT: Duration = Duration::from_secs(30);
+
 /// Create a new service from a backup in the configured `backup.location`
 ///
 /// Like `coordinator import`, this writes to the storage that the server would use. It must be empty. With the embedded
 /// engine, this replica becomes the only member of a new cluster. Others with empty data directories join it.
+/// Later revocations stay, as far as the replaced data or a newer backup knows them.
 #[derive(Args)]
 pub(crate) struct RestoreCommand {
     /// Name from `coordinator backup list`, or `latest` for the newest verified backup
@@ -37,6 +45,8 @@ pub(crate) struct RestoreCommand {
     /// With --dry-run, compare with this newer backup instead, for example while the coordinator is running
     #[arg(long, value_name = "NAME", requires = "dry_run")]
     against: Option<String>,
+    #[command(flatten)]
+    revocations: RevocationArgs,
     #[command(flatten)]
     config: ConfigArgs,
 }
@@ -59,6 +69,7 @@ impl RestoreCommand {
                 ));
             }
         }
+        let (revocations, kept) = Box::pin(self.later_revocations(config, &store, backup, output)).await?;
         if !self.dry_run {
             if backup.description.is_none() {
                 output.note(&format!(
@@ -86,11 +97,20 @@ impl RestoreCommand {
                         if description.files == 1 { "" } else { "s" }
                     ))
             ));
-            let source = Source::new(read(&store, backup)?, backup.bytes);
-            return import_rows(config, source, output).await;
+            let source = Source::new(read(&store, backup)?, backup.bytes).amended(revocations, None);
+            import_rows(config, source, output).await?;
+            return output.text(&kept);
         }
         let mut difference = Difference::default();
-        each_row(read(&store, backup)?, |row| difference.restored(&row))?;
+        each_row(read(&store, backup)?, |row| {
+            if let Some(row) = revocations.apply(row) {
+                difference.restored(&row);
+            }
+        })?;
+        revocations
+            .added_rows()
+            .iter()
+            .for_each(|row| difference.restored(row));
         let compared = if let Some(name) = &self.against {
             let newer = find(&backups, name)?;
             each_row(read(&store, newer)?, |row| difference.current(&row))?;
@@ -113,12 +133,43 @@ impl RestoreCommand {
             location
         };
         output.text(&format!(
-            "Restoring {} of {} instead of {}:\n{}Nothing was changed.\n",
+            "Restoring {} of {} instead of {}:\n{}{kept}Nothing was changed.\n",
             display::escaped(&backup.name),
             display::timestamp(backup.created_at()),
             display::escaped(&compared),
             difference.render(),
         ))
+    }
+
+    /// Returns the revocations that the backup lacks, and their description.
+    async fn later_revocations(
+        &self,
+        config: &Config,
+        store: &BackupStore,
+        backup: &StoredBackup,
+        output: &mut Output<'_>,
+    ) -> Result<(Revocations, String), CliError> {
+        if self.revocations.undo_revocations {
+            return Ok(Default::default());
+        }
+        let grants = grants_of_stored(store, backup)?;
+        let mut search =
+            Search::begin(config, grants, backup.created_at(), &self.revocations, output).await?;
+        // During a dry run, the cluster may still have the port.
+        match config
+            .backup
+            .recovery_key_file
+            .as_deref()
+            .filter(|_| !self.dry_run)
+            .map(read_key)
+        {
+            Some(Ok(key)) => search.ask_nodes(&key, NODE_WAIT, output).await,
+            Some(Err(error)) => output.note(&format!(
+                "warning: the backups on the nodes are not compared: {error}"
+            )),
+            None => {}
+        }
+        Ok(search.finish())
     }
 }
 

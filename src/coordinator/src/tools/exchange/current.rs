@@ -1,11 +1,13 @@
 //! The data of a stopped replica, or of a PostgreSQL database that may be in use.
 
+use std::path::PathBuf;
+
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
 use zephyrfs_core::Totals;
-use zephyrfs_core::row::Row;
+use zephyrfs_core::row::{ClusterRow, Row};
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_postgres::Export;
+use zephyrfs_postgres::{Access, Export};
 use zephyrfs_raft::{Files, StoppedReplica, StoreError};
 
 use super::{database_access, rejected, rejected_at};
@@ -30,17 +32,39 @@ impl CurrentData {
     /// `Rejected` if there is none or if it is in use.
     pub(crate) async fn open(config: &Config, output: &mut Output<'_>) -> Result<Self, CliError> {
         match config.database.engine {
-            DatabaseEngine::Postgres => {
-                let access = database_access(config)?;
-                let location = access.place().map_err(rejected)?;
-                let export = Export::begin(&access).await.map_err(rejected_at(&location))?;
-                Ok(Self {
-                    location,
-                    rows: Rows::Database(Box::new(export)),
-                })
-            }
+            DatabaseEngine::Postgres => Self::of_database(&database_access(config)?).await,
             DatabaseEngine::Redb => Self::open_replica(config, true, output),
         }
+    }
+
+    /// Opens a PostgreSQL database.
+    ///
+    /// # Errors
+    /// `Rejected` if it has no data of a coordinator, or cannot be reached.
+    pub(crate) async fn of_database(access: &Access) -> Result<Self, CliError> {
+        let location = access.place().map_err(rejected)?;
+        let export = Export::begin(access).await.map_err(rejected_at(&location))?;
+        Ok(Self {
+            location,
+            rows: Rows::Database(Box::new(export)),
+        })
+    }
+
+    /// Opens the database file of a stopped replica. If its log is damaged, the latest writes are missing.
+    ///
+    /// # Errors
+    /// `Rejected` if it is in use or damaged.
+    pub(crate) fn of_file(path: PathBuf) -> Result<Self, CliError> {
+        let location = path.display().to_string();
+        let disk = Files::new(path).map_err(rejected)?;
+        let replica = StoppedReplica::open(&disk).or_else(|error| match error {
+            StoreError::Locked { .. } => Err(error),
+            error => StoppedReplica::open_without_log(&disk).or(Err(error)),
+        });
+        Ok(Self {
+            location,
+            rows: Rows::Replica(Box::new(replica.map_err(rejected)?)),
+        })
     }
 
     pub(super) fn open_replica(
@@ -89,10 +113,18 @@ impl CurrentData {
     }
 
     /// Applied index of the data.
-    pub(super) fn index(&self) -> AppliedIndex {
+    pub(crate) fn index(&self) -> AppliedIndex {
         match &self.rows {
             Rows::Database(export) => export.index(),
             Rows::Replica(replica) => replica.index(),
+        }
+    }
+
+    /// Row of the cluster, once a leader has supervised it.
+    pub(crate) fn cluster(&self) -> Option<&ClusterRow> {
+        match &self.rows {
+            Rows::Database(export) => export.cluster(),
+            Rows::Replica(replica) => replica.cluster(),
         }
     }
 

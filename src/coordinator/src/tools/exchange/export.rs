@@ -9,7 +9,7 @@ use zephyrfs_cli::display;
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
 use zephyrfs_core::Totals;
-use zephyrfs_core::row::{NodeStatus, Row, TaskKind};
+use zephyrfs_core::row::{NodeStatus, Row, TaskKind, Timeline};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_service::dump_file::{DumpFile, DumpSummary, DumpWriter, WriteError};
 
@@ -47,9 +47,12 @@ impl ExportCommand {
             CurrentData::open(&loaded.config, output).await?
         };
         let (location, index) = (current.location.clone(), current.index());
+        let timeline = current
+            .cluster()
+            .and_then(|cluster| cluster.timeline(cluster.supervised_at));
         let mut sink = Sink::begin(&self.file, current.totals())?;
         current.dump(&mut |row| sink.write(&row)).await?;
-        let summary = sink.finish(index)?;
+        let summary = sink.finish(index, timeline.as_ref())?;
         let report = report(&location, &self.file, &summary);
         if is_pipe(&self.file) {
             output.note(report.trim_end());
@@ -99,14 +102,16 @@ impl Sink {
         self.failed.is_none()
     }
 
-    fn finish(self, index: AppliedIndex) -> Result<DumpSummary, CliError> {
+    fn finish(self, index: AppliedIndex, timeline: Option<&Timeline>) -> Result<DumpSummary, CliError> {
         self.bar.finish_and_clear();
         if let Some(error) = self.failed {
             return Err(write_failed(&error));
         }
         let result = match self.dump {
-            Dump::File(dump) => dump.finish(index),
-            Dump::Stdout(dump) => dump.finish(index).map(|(_, summary)| summary),
+            Dump::File(mut dump) => dump.add_timeline(timeline).and_then(|()| dump.finish(index)),
+            Dump::Stdout(mut dump) => dump
+                .add_timeline(timeline)
+                .and_then(|()| Ok(dump.finish(index)?.1)),
         };
         result.map_err(|error| write_failed(&error))
     }

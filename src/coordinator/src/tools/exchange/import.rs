@@ -11,7 +11,8 @@ use zephyrfs_cli::display::escaped;
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
 use zephyrfs_core::Dumper;
-use zephyrfs_core::row::{NamedRow, Row};
+use zephyrfs_core::revocations::Revocations;
+use zephyrfs_core::row::{NamedRow, RecoveryRow, Row, Timeline};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_postgres::{Access, ExchangeError, Import, PreviousValue};
 use zephyrfs_raft::{Files, Importer};
@@ -111,7 +112,9 @@ async fn previous_values(
             name: config.cluster.name.clone(),
         },
         path => {
-            let content = bbolt::read(Path::new(path)).map_err(|error| match error {
+            let file = zephyrfs_runtime::home::expand_here(Path::new(path))
+                .map_err(|error| CliError::Local(format!("cannot read {path}: {error}")))?;
+            let content = bbolt::read(&file).map_err(|error| match error {
                 BboltError::Io(_) => CliError::Local(format!("cannot read {path}: {error}")),
                 _ => rejected(format_args!("cannot import {path}: {error}")),
             })?;
@@ -158,11 +161,13 @@ pub(crate) struct Source {
     bar: ProgressBar,
 }
 
-/// A named row that is imported after all rows, in place of any with its id.
+/// Changes to the rows of a dump.
 struct Amendment {
-    id: String,
-    /// `None` once it was passed on.
-    row: Option<NamedRow>,
+    revocations: Revocations,
+    /// The dump's mark of a recovery is left out, because `added` has another.
+    has_mark: bool,
+    /// The rows that follow those of the dump, and were not passed on yet.
+    added: std::vec::IntoIter<Row>,
     /// The rows that were passed on. Their digest differs from that of the dump.
     passed: Dumper,
     end: Option<DumpSummary>,
@@ -181,11 +186,18 @@ impl Source {
         }
     }
 
-    /// Adds a named row, so that it becomes durable together with the others.
-    pub(crate) fn with_named_row(self, id: &str, row: NamedRow) -> Self {
+    /// Keeps later revocations, and adds the mark of a recovery. They become durable together with the other rows.
+    pub(crate) fn amended(self, revocations: Revocations, mark: Option<RecoveryRow>) -> Self {
+        if revocations.is_empty() && mark.is_none() {
+            return self;
+        }
+        let has_mark = mark.is_some();
+        let mut added = revocations.added_rows();
+        added.extend(mark.map(|mark| Row::Named(RecoveryRow::ID.to_owned(), NamedRow::Recovery(mark))));
         let amendment = Amendment {
-            id: id.to_owned(),
-            row: Some(row),
+            revocations,
+            has_mark,
+            added: added.into_iter(),
             passed: Dumper::default(),
             end: None,
         };
@@ -195,13 +207,21 @@ impl Source {
         }
     }
 
+    /// Returns the history of the dump, once its end was read.
+    fn timeline(&self) -> Option<Timeline> {
+        match &self.rows {
+            Rows::Dump(reader) => reader.timeline().cloned(),
+            Rows::Previous(..) => None,
+        }
+    }
+
     fn next(&mut self) -> Result<DumpEntry, CliError> {
         let Some(mut amendment) = self.amendment.take() else {
             return self.read();
         };
         let row = loop {
             if let Some(end) = amendment.end {
-                let Some(row) = amendment.row.take() else {
+                let Some(row) = amendment.added.next() else {
                     let passed = amendment.passed;
                     return Ok(DumpEntry::End(DumpSummary {
                         rows: passed.rows(),
@@ -209,11 +229,15 @@ impl Source {
                         ..end
                     }));
                 };
-                break Row::Named(amendment.id.clone(), row);
+                break row;
             }
             match self.read()? {
-                DumpEntry::Row(Row::Named(id, _)) if id == amendment.id => {}
-                DumpEntry::Row(row) => break row,
+                DumpEntry::Row(Row::Named(_, NamedRow::Recovery(_))) if amendment.has_mark => {}
+                DumpEntry::Row(row) => {
+                    if let Some(row) = amendment.revocations.apply(row) {
+                        break row;
+                    }
+                }
                 DumpEntry::End(end) => amendment.end = Some(end),
             }
         };
@@ -276,6 +300,7 @@ async fn into_postgres(
             DumpEntry::End(summary) => break summary,
         }
     };
+    import.set_timeline(source.timeline());
     let unanalyzed = import
         .finish(summary.index)
         .await
@@ -304,6 +329,7 @@ fn into_replica(config: &Config, mut source: Source) -> Result<Imported, CliErro
             DumpEntry::End(summary) => break summary,
         }
     };
+    importer.set_timeline(source.timeline());
     let imported = importer
         .finish(summary.index, summary.digest, &settings::peer(config))
         .map_err(rejected)?;

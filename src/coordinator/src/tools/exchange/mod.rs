@@ -31,7 +31,7 @@ fn is_pipe(path: &Path) -> bool {
 }
 
 /// Returns the connection settings of the configured PostgreSQL database.
-fn database_access(config: &Config) -> Result<Access, CliError> {
+pub(super) fn database_access(config: &Config) -> Result<Access, CliError> {
     let database = &config.database;
     let password = database
         .read_password()

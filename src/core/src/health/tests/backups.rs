@@ -1,6 +1,7 @@
 //! The backup that would survive the loss of all replicas.
 
 use super::{Scene, healthy};
+use crate::health::{BackupFacts, ProblemKind, Severity};
 use crate::node_backups::Schedule;
 use crate::row::capability::FOLLOWS;
 use crate::test_nodes::{TestNode, seconds_ago, store};
@@ -71,5 +72,42 @@ fn only_backups_on_active_nodes_or_outside_the_replicas_count() {
         assert_eq!(diagnosis.answers.backup.to_string(), answer);
         let mut kinds = diagnosis.problems.iter().map(|problem| problem.kind.as_str());
         assert_eq!(kinds.find(|kind| kind.contains("backup")), problem, "{answer}");
+    }
+}
+
+#[test]
+fn cluster_with_uploaded_files_has_a_warning_until_a_backup_would_survive() {
+    let plain = || healthy().with(|scene| scene.backups = BackupFacts::default());
+    let of_previous_server = || {
+        let mut node = store("a");
+        node.row.capabilities.clear();
+        node
+    };
+    for (name, scene, is_warned) in [
+        ("default", plain(), true),
+        (
+            "PostgreSQL",
+            plain().with(|scene| scene.backups.has_external_database = true),
+            true,
+        ),
+        ("no files", plain().counts(|counts| counts.chunks = 0), false),
+        ("no uploads", plain().only_nodes([of_previous_server()]), false),
+        (
+            "bucket",
+            plain().with(|scene| scene.backups.last_external = Some(seconds_ago(1))),
+            false,
+        ),
+        (
+            "copied",
+            plain().with(|scene| scene.backups.are_copied_elsewhere = true),
+            false,
+        ),
+    ] {
+        let problems = scene.diagnosis().problems;
+        let found = problems
+            .iter()
+            .find(|problem| problem.kind == ProblemKind::NoSurvivingBackup);
+        let severity = found.map(|problem| problem.kind.severity());
+        assert_eq!(severity, is_warned.then_some(Severity::Warning), "{name}");
     }
 }

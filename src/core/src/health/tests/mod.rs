@@ -58,7 +58,10 @@ fn healthy() -> Scene {
         is_secure: true,
         unknown_chunks: 0,
         full_disks: FullDisks::default(),
-        backups: BackupFacts::default(),
+        backups: BackupFacts {
+            are_copied_elsewhere: true,
+            ..BackupFacts::default()
+        },
         database_problem: None,
         replicas_differ: false,
         expiring_certificates: Vec::new(),

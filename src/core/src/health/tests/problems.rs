@@ -9,8 +9,6 @@ use crate::row::{Announcement, DiskEvidence};
 use crate::test_nodes::{NOW, TestNode, basic_node, seconds_ago, store, volunteer};
 use crate::units::ByteSize;
 
-const WEEK: u64 = 7 * 24 * 3_600;
-
 /// Facts, and all their problems as `kind, count: summary`.
 struct Row {
     scene: Scene,
@@ -76,8 +74,6 @@ fn rows_of_files() -> Vec<Row> {
 }
 
 fn rows_of_the_cluster() -> Vec<Row> {
-    let upgraded =
-        |seconds| healthy().with(|scene| scene.cluster.upgraded_without_backup = Some(seconds_ago(seconds)));
     vec![
         // Heartbeats cannot be recorded, so their age says nothing.
         row(
@@ -113,10 +109,9 @@ fn rows_of_the_cluster() -> Vec<Row> {
             ],
         ),
         row(
-            upgraded(WEEK - 1),
-            ["no_upgrade_backup, 1: The backup before the upgrade of the data version failed"],
+            healthy().with(|scene| scene.backups.block_upgrade = true),
+            ["no_upgrade_backup, 1: The upgrade of the data version waits, because its backup fails"],
         ),
-        row(upgraded(WEEK), []),
         row(
             healthy().with(|scene| scene.wide_prefixes = vec!["policy ana*".to_owned()]),
             ["wide_prefixes, 1: Prefixes also cover files beside the folder of their name: policy ana*"],
@@ -290,7 +285,7 @@ fn rows_of_the_directory() -> Vec<Row> {
     vec![
         row(equal(), []),
         row(
-            equal().with(|scene| scene.backups.last_external = None),
+            equal().with(|scene| scene.backups = crate::health::BackupFacts::default()),
             ["no_surviving_backup, 1: No backup would survive the loss of all replicas"],
         ),
         row(

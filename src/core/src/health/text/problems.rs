@@ -139,7 +139,7 @@ impl ProblemKind {
             Self::NodesBehind => "Storage nodes have not learned the current replicas or CAs",
             Self::RecoveryKeysDiffer => "The replicas have different recovery keys",
             Self::NoSurvivingBackup => "No backup would survive the loss of all replicas",
-            Self::NoUpgradeBackup => "The backup before the upgrade of the data version failed",
+            Self::NoUpgradeBackup => "The upgrade of the data version waits, because its backup fails",
             Self::TooFewNodes => "New files get too few copies",
             Self::AllNodesSleep => "All storage nodes may sleep, so files can be unreadable at times",
             Self::NodesAsleep => "Storage nodes are asleep or paused, as announced",
@@ -268,12 +268,13 @@ impl ProblemKind {
                 "Give every replica cluster/ca/recovery.key as backup.recovery_key_file, and restart it."
             }
             Self::NoSurvivingBackup => {
-                "Without one, the chunks are useless. Backups on storage nodes need backup.recovery_key_file \
-                 on every replica, data version 16, and active nodes of 0.19 or later."
+                "Without one, the chunks are useless. Set backup.recovery_key_file on every replica, so that active \
+                 storage nodes keep backups, or set backup.location to a bucket. If another tool copies the backups or \
+                 the database to another machine, set backup.copied_elsewhere."
             }
             Self::NoUpgradeBackup => {
-                "A rollback needs an older backup. Check `backup.location` with `coordinator backup \
-                 create`. This notice ends after a week."
+                "The leader's log shows the reason. Correct backup.location, or free space there. To upgrade without a way \
+                 back, set backup.before_upgrade to false."
             }
             Self::TooFewNodes => "Repair adds the others when enough nodes are in service.",
             Self::AllNodesSleep => "Add two nodes that stay on. Repair then gives them a copy of each chunk.",

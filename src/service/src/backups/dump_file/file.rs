@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use zephyrfs_core::row::Row;
+use zephyrfs_core::row::{Row, Timeline};
 use zephyrfs_core::units::AppliedIndex;
 
 use super::writer::DumpWriter;
@@ -54,6 +54,14 @@ impl DumpFile {
     /// [`WriteError`].
     pub fn add(&mut self, row: &Row) -> Result<(), WriteError> {
         self.writer.add(row)
+    }
+
+    /// As [`DumpWriter::add_timeline`].
+    ///
+    /// # Errors
+    /// [`WriteError`].
+    pub fn add_timeline(&mut self, timeline: Option<&Timeline>) -> Result<(), WriteError> {
+        self.writer.add_timeline(timeline)
     }
 
     /// Completes the dump of the state at `index`. After success, the file survives a power failure.

@@ -4,7 +4,9 @@
 //!
 //! 1. the 8 bytes `ZFSDUMP` and NUL, and the format version as u32;
 //! 2. each row, grouped by kind: its length as u32, and its bytes as encoded by [`zephyrfs_core::Dumper`];
-//! 3. a u32 zero, the number of rows as u64, the applied index as u64, and the BLAKE3 hash of all previous bytes, as 64
+//! 3. from data version 17 on, the [timeline](zephyrfs_core::row::Timeline), framed like a row. It is not counted as one,
+//!    so that equal rows keep equal digests;
+//! 4. a u32 zero, the number of rows as u64, the applied index as u64, and the BLAKE3 hash of all previous bytes, as 64
 //!    hex digits.
 //!
 //! A dump is written sequentially, so it can be sent through a pipe.
@@ -27,6 +29,9 @@ const MAGIC: [u8; 8] = *b"ZFSDUMP\0";
 /// Must be incremented when the format of the file changes. Each row has its own version, so most dumps of a newer program
 /// can also be read by an older one.
 const FORMAT_VERSION: u32 = 2;
+
+/// Start of the timeline. Earlier releases take it for a row of data version 17, and no kind of row has its last byte.
+const TIMELINE_MARK: [u8; 3] = [0xff, 17, 0xfa];
 
 /// Summary of a complete dump.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,12 +3,12 @@
 use std::io;
 use std::io::{BufReader, Read};
 
-use zephyrfs_core::encoding::{DecodeError, Version};
-use zephyrfs_core::row::Row;
+use zephyrfs_core::encoding::{DecodeError, Mark, Version, decode_marked};
+use zephyrfs_core::row::{Row, Timeline};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Dumper, MAX_ROW_BYTES, decode_row};
 
-use super::{Checksum, DumpSummary, FORMAT_VERSION, MAGIC};
+use super::{Checksum, DumpSummary, FORMAT_VERSION, MAGIC, TIMELINE_MARK};
 
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -90,6 +90,7 @@ pub struct DumpReader<R: Read> {
     bytes: u64,
     dumper: Dumper,
     row: Vec<u8>,
+    timeline: Option<Timeline>,
 }
 
 /// Next part of a dump.
@@ -115,6 +116,7 @@ impl<R: Read> DumpReader<R> {
             bytes: 0,
             dumper: Dumper::default(),
             row: Vec::new(),
+            timeline: None,
         };
         let mut start = Vec::new();
         let read = (&mut reader.input)
@@ -148,17 +150,15 @@ impl<R: Read> DumpReader<R> {
         reason = "an iterator cannot return a summary at its end"
     )]
     pub fn next(&mut self) -> Result<DumpEntry, DumpReadError> {
-        if !self.read_row()? {
-            return self.end().map(DumpEntry::End);
-        }
-        let row = match decode_row(&self.row) {
-            Ok(row) => row,
-            Err(DecodeError::TooNew(found)) => {
-                self.check_rest()?;
-                let name = self.name.clone();
-                return Err(DumpReadError::NewerRows { name, found });
+        let row = loop {
+            if !self.read_row()? {
+                return self.end().map(DumpEntry::End);
             }
-            Err(_) => return Err(self.corrupt(format!("row {} is invalid", self.dumper.rows() + 1))),
+            let Some(timeline) = self.row.strip_prefix(&TIMELINE_MARK) else {
+                break decode_row(&self.row).map_err(|error| self.undecodable(&error))?;
+            };
+            let timeline = decode_marked(timeline, Mark::Byte);
+            self.timeline = Some(timeline.map_err(|error| self.undecodable(&error))?);
         };
         let encoded = self
             .dumper
@@ -168,6 +168,21 @@ impl<R: Read> DumpReader<R> {
             return Err(self.corrupt("row with non-canonical encoding".to_owned()));
         }
         Ok(DumpEntry::Row(row))
+    }
+
+    fn undecodable(&mut self, error: &DecodeError) -> DumpReadError {
+        let DecodeError::TooNew(found) = *error else {
+            return self.corrupt(format!("row {} is invalid", self.dumper.rows() + 1));
+        };
+        let name = self.name.clone();
+        self.check_rest()
+            .err()
+            .unwrap_or(DumpReadError::NewerRows { name, found })
+    }
+
+    /// Returns the history of the dumped state, once the end was read.
+    pub const fn timeline(&self) -> Option<&Timeline> {
+        self.timeline.as_ref()
     }
 
     /// Returns the number of bytes read so far.
@@ -283,6 +298,28 @@ mod tests {
 
     use super::super::{DumpSummary, DumpWriter};
     use super::{DumpEntry, DumpReadError, DumpReader};
+
+    #[test]
+    fn timeline_is_read_back_and_is_no_row() {
+        let timeline = zephyrfs_core::row::Timeline {
+            complete_until: Timestamp::from_millis(7),
+            history: zephyrfs_core::row::History::default(),
+        };
+        let read = |timeline| {
+            let mut writer = DumpWriter::begin(Vec::new(), "test").unwrap();
+            writer.add(&rows()[0]).unwrap();
+            writer.add_timeline(timeline).unwrap();
+            let (bytes, _) = writer.finish(AppliedIndex::new(1)).unwrap();
+            let mut reader = DumpReader::begin(&bytes[..], "test").unwrap();
+            assert!(matches!(reader.next().unwrap(), DumpEntry::Row(_)));
+            let DumpEntry::End(summary) = reader.next().unwrap() else {
+                panic!("a second row")
+            };
+            assert_eq!(reader.timeline(), timeline);
+            (summary.rows, summary.digest)
+        };
+        assert_eq!(read(Some(&timeline)), read(None));
+    }
 
     /// Rows with and without text fields.
     fn rows() -> [Row; 3] {

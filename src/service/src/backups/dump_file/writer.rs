@@ -3,11 +3,12 @@
 use std::io;
 use std::io::{BufWriter, Write};
 
-use zephyrfs_core::row::Row;
+use zephyrfs_core::encoding::{Mark, encode_marked};
+use zephyrfs_core::row::{Row, Timeline};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Dumper, EncodedRows, MAX_ROW_BYTES, Totals};
 
-use super::{Checksum, DumpSummary, FORMAT_VERSION, MAGIC, WriteError};
+use super::{Checksum, DumpSummary, FORMAT_VERSION, MAGIC, TIMELINE_MARK, WriteError};
 
 /// Size of the output buffer.
 const BUFFER_BYTES: usize = 1 << 20;
@@ -58,6 +59,17 @@ impl<W: Write> DumpWriter<W> {
     pub fn add_all(&mut self, rows: &EncodedRows) -> Result<(), WriteError> {
         self.dumper.add_all(rows);
         rows.iter().try_for_each(|row| self.write_row(row))
+    }
+
+    /// Adds the history of the state, if it has one, after the rows.
+    ///
+    /// # Errors
+    /// [`WriteError`].
+    pub fn add_timeline(&mut self, timeline: Option<&Timeline>) -> Result<(), WriteError> {
+        let Some(timeline) = timeline else { return Ok(()) };
+        let encoded =
+            encode_marked(timeline, Mark::Byte).map_err(|error| WriteError::Row(error.to_string()))?;
+        self.write_row(&[&TIMELINE_MARK[..], &encoded].concat())
     }
 
     fn write_row(&mut self, row: &[u8]) -> Result<(), WriteError> {

@@ -1,0 +1,383 @@
+//! Finds the access that a restore would give back, by comparing the backup with other states of its cluster.
+//!
+//! A revocation deletes the row of a token or link. So a missing row counts as revoked, but only in a state that once had it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::id::NodeId;
+use crate::row::{
+    DesiredState, History, NamedRow, ObservedState, Policies, PolicyRow, Publicity, Row, TokenKind,
+};
+use crate::units::{AppliedIndex, Timestamp};
+
+/// The place of a state in the life of a cluster.
+#[derive(Debug, Clone, Default)]
+pub struct Lineage {
+    /// Id of its cluster; empty if it is not known. Each restore changes it.
+    pub cluster_id: String,
+    /// Its applied index.
+    pub index: AppliedIndex,
+    /// It has every change up to this time.
+    pub complete_until: Timestamp,
+    /// Its history, whose start stays the same through restores.
+    pub history: Option<History>,
+}
+
+/// The rows of a state that give or deny access.
+#[derive(Debug, Clone, Default)]
+pub struct Grants {
+    /// The state.
+    pub lineage: Lineage,
+    latest: Timestamp,
+    named: BTreeMap<String, NamedRow>,
+    nodes: BTreeMap<NodeId, DesiredState>,
+    policies: Policies,
+}
+
+impl Grants {
+    /// Adds a row of the state.
+    pub fn add(&mut self, row: Row) {
+        self.latest = self.latest.max(row.latest_time());
+        match row {
+            Row::Named(_, NamedRow::Token(token)) if token.kind == TokenKind::TicketKey => {}
+            Row::Named(id, row @ (NamedRow::Token(_) | NamedRow::Link(_))) => {
+                self.named.insert(id, row);
+            }
+            Row::Node(id, node) => {
+                self.nodes.insert(id, node.desired);
+            }
+            Row::Policy(prefix, policy) => {
+                self.policies.0.insert(prefix, policy);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns true if the state has storage nodes.
+    pub fn has_nodes(&self) -> bool {
+        !self.nodes.is_empty()
+    }
+
+    /// Returns the time up to which the state has every change.
+    pub fn complete_until(&self) -> Timestamp {
+        self.lineage.complete_until.max(self.latest)
+    }
+
+    /// Returns true if both are states of one cluster, or of clusters that were restored from it.
+    fn is_related_to(&self, other: &Self) -> bool {
+        let start = |grants: &Self| grants.lineage.history.as_ref().map(|history| history.since);
+        let id = &self.lineage.cluster_id;
+        !id.is_empty() && *id == other.lineage.cluster_id
+            || start(self).is_some() && start(self) == start(other)
+    }
+
+    /// Returns true if this state contains what happened in the related `backup` at a time.
+    fn has_seen(&self, time: Timestamp, backup: &Self) -> bool {
+        let history = self.lineage.history.as_ref();
+        let is_lost = history.is_some_and(|history| history.gap_at(time).is_some());
+        !is_lost && (time <= self.complete_until() || backup.lineage.index <= self.lineage.index)
+    }
+}
+
+/// The changes to a backup that keep later revocations.
+#[derive(Debug, Clone, Default)]
+pub struct Revocations {
+    /// The rows to use instead of the backup's; `None` leaves one out.
+    named: BTreeMap<String, Option<NamedRow>>,
+    removed_nodes: BTreeMap<NodeId, DesiredState>,
+    policies: BTreeMap<String, PolicyRow>,
+    descriptions: BTreeSet<String>,
+}
+
+impl Revocations {
+    /// Adds what another state has revoked of a backup's grants. Returns false if it belongs to another cluster.
+    pub fn learn(&mut self, backup: &Grants, other: &Grants) -> bool {
+        if !other.is_related_to(backup) {
+            return false;
+        }
+        self.learn_credentials(backup, other);
+        self.learn_removed_nodes(backup, other);
+        if other.has_seen(backup.complete_until(), backup) {
+            self.learn_publicity(backup, other);
+        }
+        true
+    }
+
+    fn learn_credentials(&mut self, backup: &Grants, other: &Grants) {
+        for (id, row) in &backup.named {
+            match other.named.get(id) {
+                _ if is_revoked_certificate(row) || row.is_expired(other.complete_until()) => {}
+                None if other.has_seen(row.created_at(), backup) => {
+                    self.named.insert(id.clone(), None);
+                    self.descriptions.insert(describe(row));
+                }
+                // A node that joins again gets another secret under the same id.
+                Some(newer) if newer.created_at() > row.created_at() => {
+                    let known = self
+                        .named
+                        .entry(id.clone())
+                        .or_insert_with(|| Some(newer.clone()));
+                    if let Some(known) = known
+                        .as_mut()
+                        .filter(|known| known.created_at() < newer.created_at())
+                    {
+                        known.clone_from(newer);
+                    }
+                    self.descriptions.insert(format!("earlier {}", describe(row)));
+                }
+                Some(_) | None => {}
+            }
+        }
+        for (id, row) in &other.named {
+            if is_revoked_certificate(row) && !backup.named.contains_key(id) {
+                self.named.insert(id.clone(), Some(row.clone()));
+                self.descriptions.insert(describe(row));
+            }
+        }
+    }
+
+    fn learn_removed_nodes(&mut self, backup: &Grants, other: &Grants) {
+        for (id, earlier) in &backup.nodes {
+            if let Some(removed @ DesiredState::Removed { at, .. }) = other.nodes.get(id)
+                && *at >= backup.complete_until()
+                && !matches!(earlier, DesiredState::Removed { .. })
+            {
+                self.removed_nodes.insert(id.clone(), removed.clone());
+                self.descriptions.insert(format!("node {id}"));
+            }
+        }
+    }
+
+    fn learn_publicity(&mut self, backup: &Grants, other: &Grants) {
+        let mut restored = backup.policies.clone();
+        restored.0.extend(self.policies.clone());
+        // A prefix sorts before the longer ones that inherit from it.
+        let mut all = other.policies.0.clone();
+        all.extend(restored.0.clone());
+        for (prefix, row) in all {
+            let allowed = publicity(&other.policies, &prefix);
+            if allowed >= publicity(&restored, &prefix) {
+                continue;
+            }
+            let policy = restored.0.entry(prefix.clone()).or_insert_with(|| PolicyRow {
+                ignores_slash: row.ignores_slash,
+                ignores_form: row.ignores_form,
+                coverage: row.coverage,
+                ..PolicyRow::new(row.id)
+            });
+            policy.settings.public = Some(allowed);
+            let shown = if prefix.is_empty() { "/" } else { &prefix };
+            self.descriptions.insert(format!("public access to {shown}"));
+            self.policies.insert(prefix, policy.clone());
+        }
+    }
+
+    /// Returns true if the backup stays as it is.
+    pub fn is_empty(&self) -> bool {
+        self.descriptions.is_empty()
+    }
+
+    /// Names what stays revoked.
+    pub fn descriptions(&self) -> impl Iterator<Item = &str> {
+        self.descriptions.iter().map(String::as_str)
+    }
+
+    /// Returns a row of the backup as it is to be restored; `None` if it is left out, or is among [`Self::added_rows`].
+    pub fn apply(&self, row: Row) -> Option<Row> {
+        match row {
+            Row::Named(id, _) if self.named.contains_key(&id) => None,
+            Row::Policy(prefix, _) if self.policies.contains_key(&prefix) => None,
+            Row::Node(id, mut node) => {
+                if let Some(removed @ DesiredState::Removed { at, .. }) = self.removed_nodes.get(&id) {
+                    node.desired = removed.clone();
+                    node.observed = ObservedState::Inactive {
+                        since: *at,
+                        written_off: false,
+                    };
+                }
+                Some(Row::Node(id, node))
+            }
+            row => Some(row),
+        }
+    }
+
+    /// Returns the rows that follow those of the backup.
+    pub fn added_rows(&self) -> Vec<Row> {
+        let named = self.named.clone().into_iter();
+        let named = named.filter_map(|(id, row)| Some(Row::Named(id, row?)));
+        let policies = self.policies.clone().into_iter();
+        named
+            .chain(policies.map(|(prefix, row)| Row::Policy(prefix, row)))
+            .collect()
+    }
+}
+
+fn publicity(policies: &Policies, prefix: &str) -> Publicity {
+    let mut covering = policies.above(prefix);
+    covering
+        .find_map(|(_, row)| row.settings.public)
+        .unwrap_or_default()
+}
+
+fn is_revoked_certificate(row: &NamedRow) -> bool {
+    matches!(row, NamedRow::Token(token) if token.kind == TokenKind::RevokedCertificate)
+}
+
+fn describe(row: &NamedRow) -> String {
+    match row {
+        NamedRow::Link(row) => format!("link to {}", row.link.file),
+        row if is_revoked_certificate(row) => format!("certificate {}", row.label()),
+        row => format!("token {}", row.label()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Grants, Lineage, Revocations};
+    use crate::id::RequestId;
+    use crate::row::{
+        DesiredState, Fingerprint, Gap, History, Link, LinkOperation, LinkRow, NamedRow, NodeRow, PolicyRow,
+        Publicity, Row, TokenKind, TokenRow,
+    };
+    use crate::units::{AppliedIndex, Timestamp};
+
+    const fn at(millis: u64) -> Timestamp {
+        Timestamp::from_millis(millis)
+    }
+
+    fn token(name: &str, created_at: u64, kind: TokenKind) -> Row {
+        let token = TokenRow {
+            name: name.to_owned(),
+            role: String::new(),
+            digest: Fingerprint::from_bytes([0; 32]),
+            created_at: at(created_at),
+            expires_at: None,
+            node: None,
+            prefixes: Vec::new(),
+            kind,
+            assigned_at: None,
+        };
+        Row::Named(name.to_owned(), NamedRow::Token(token))
+    }
+
+    fn policy(prefix: &str, public: Publicity) -> Row {
+        let mut row = PolicyRow::new(RequestId::from_bytes([1; 16]));
+        row.settings.public = Some(public);
+        Row::Policy(prefix.to_owned(), row)
+    }
+
+    /// Returns a state whose index is its time.
+    fn state(cluster_id: &str, time: u64, rows: &[Row]) -> Grants {
+        let mut grants = Grants::default();
+        rows.iter().cloned().for_each(|row| grants.add(row));
+        grants.lineage = Lineage {
+            cluster_id: cluster_id.to_owned(),
+            index: AppliedIndex::new(time),
+            complete_until: at(time),
+            history: None,
+        };
+        grants
+    }
+
+    fn restore(rows: &[Row], backup: &Grants, other: &Grants) -> Vec<Row> {
+        let mut revocations = Revocations::default();
+        revocations.learn(backup, other);
+        let kept = rows.iter().filter_map(|row| revocations.apply(row.clone()));
+        kept.chain(revocations.added_rows()).collect()
+    }
+
+    #[test]
+    fn every_kind_of_revocation_is_kept_and_nothing_else_is_taken_over() {
+        let link = LinkRow {
+            link: Link {
+                file: "f".into(),
+                operation: LinkOperation::Read,
+                named_since: None,
+            },
+            created_at: at(1),
+            expires_at: at(99),
+        };
+        let valid = token("valid", 1, TokenKind::Token);
+        let rows = [
+            Row::Node("n".into(), Box::default()),
+            valid.clone(),
+            token("leaked", 1, TokenKind::Token),
+            token("rejoined", 1, TokenKind::Token),
+            Row::Named("link".to_owned(), NamedRow::Link(link)),
+            policy("a/", Publicity::On),
+            policy("b/", Publicity::On),
+        ];
+        let removed = NodeRow {
+            desired: DesiredState::Removed {
+                at: at(15),
+                reason: String::new(),
+                drain: None,
+            },
+            ..NodeRow::default()
+        };
+        let rejoined = token("rejoined", 15, TokenKind::Token);
+        let certificate = token("stolen", 15, TokenKind::RevokedCertificate);
+        let newer = [
+            Row::Node("n".into(), Box::new(removed)),
+            valid.clone(),
+            rejoined.clone(),
+            certificate.clone(),
+            token("later", 15, TokenKind::Token),
+            policy("b/", Publicity::On),
+            policy("b/private/", Publicity::Off),
+            policy("c/", Publicity::On),
+        ];
+        let restored = restore(&rows, &state("a", 10, &rows), &state("a", 20, &newer));
+        assert!(matches!(&restored[0], Row::Node(_, node) if node.is_removed()));
+        let expected = [
+            valid,
+            policy("b/", Publicity::On),
+            rejoined,
+            certificate,
+            policy("a/", Publicity::Off),
+            policy("b/private/", Publicity::Off),
+        ];
+        assert_eq!(restored[1..], expected);
+    }
+
+    #[test]
+    fn state_that_never_had_a_token_does_not_revoke_it() {
+        let rows = [
+            token("old", 2, TokenKind::Token),
+            token("new", 8, TokenKind::Token),
+        ];
+        let with_history = |mut grants: Grants, since, gaps| {
+            grants.lineage.history = Some(History {
+                since: at(since),
+                gaps: Some(gaps),
+                ..History::default()
+            });
+            grants
+        };
+        let backup = with_history(state("a", 10, &rows), 1, Vec::new());
+        let lost = Gap {
+            from: at(5),
+            until: at(15),
+        };
+        for (name, other, kept) in [
+            (
+                "another cluster",
+                with_history(state("b", 20, &[]), 12, Vec::new()),
+                &rows[..],
+            ),
+            ("a stale replica", state("a", 5, &[]), &rows[1..]),
+            (
+                "restored from an older backup",
+                with_history(state("b", 20, &[]), 1, vec![lost]),
+                &rows[1..],
+            ),
+            (
+                "restored from a newer backup",
+                with_history(state("b", 20, &[]), 1, Vec::new()),
+                &[],
+            ),
+        ] {
+            assert_eq!(restore(&rows, &backup, &other), kept, "{name}");
+        }
+    }
+}
