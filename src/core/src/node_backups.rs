@@ -68,6 +68,11 @@ impl Schedule {
     }
 }
 
+/// Returns the backup on a node, if it counts as one that would survive the loss of all replicas. `status` and garbage both ask this.
+pub fn surviving_on(node: &NodeRow) -> Option<KeptBackup> {
+    node.kept_backup().filter(|_| node.serves_reads())
+}
+
 /// Returns the nodes that should keep a current backup, in different zones and on different hosts where possible.
 ///
 /// Each replica computes this by itself. The order of the hashes of the ids makes them agree, and keeps the choice stable.

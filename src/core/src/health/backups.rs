@@ -2,7 +2,7 @@
 
 use super::{Details, Facts, Grade, Problem, ProblemKind};
 use crate::id::NodeId;
-use crate::node_backups::{Schedule, holders};
+use crate::node_backups::{Schedule, holders, surviving_on};
 use crate::row::KeptBackup;
 use crate::units::{Millis, Timestamp};
 
@@ -73,9 +73,12 @@ impl SurvivingBackup {
 }
 
 pub(super) fn surviving(facts: &Facts<'_>) -> SurvivingBackup {
-    let active = facts.nodes.nodes().filter(|node| node.row.serves_reads());
-    let kept: Vec<_> = active
-        .filter_map(|node| Some((node.id, facts.backups.on_nodes?.kept_by(node.row)?)))
+    let key = facts.backups.on_nodes.map(|schedule| schedule.key);
+    let kept: Vec<_> = facts
+        .nodes
+        .nodes()
+        .filter_map(|node| Some((node.id, surviving_on(node.row)?)))
+        .filter(|(_, backup)| Some(backup.key) == key)
         .collect();
     let newest = kept
         .iter()

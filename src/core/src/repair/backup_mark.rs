@@ -1,6 +1,7 @@
 //! Finds the time of the newest backup that would survive the loss of all replicas. Garbage waits for it.
 
 use crate::NodeMap;
+use crate::node_backups::surviving_on;
 use crate::units::Timestamp;
 
 /// The place of scheduled backups.
@@ -31,7 +32,7 @@ impl BackupPlaces {
         let holders = nodes
             .nodes()
             .filter(|node| self.on_nodes && node.row.follows_cluster() && !node.row.is_removed());
-        let on_nodes = holders.map(|node| node.row.kept_backup().map(|kept| kept.current_at));
+        let on_nodes = holders.map(|node| surviving_on(node.row).map(|kept| kept.current_at));
         let scheduled = match self.scheduled {
             ScheduledPlace::Local => None,
             ScheduledPlace::Unknown => known.map(Some),
@@ -78,7 +79,8 @@ mod tests {
             (holder(5).removed(), true, Local, ago(9), None),
             (store("new").capability(FOLLOWS, "1"), true, Local, None, never),
             (holder(5), true, Local, ago(9), ago(5)),
-            (holder(5).silent_for(100), true, Local, None, ago(5)),
+            (holder(5).silent_for(100), true, Local, None, never),
+            (holder(5).silent_for(100), true, Local, ago(5), ago(5)),
             (holder(5), true, Local, ago(2), ago(2)),
             (holder(5), true, External(ago(3)), None, ago(3)),
             (holder(5), false, External(None), None, never),
