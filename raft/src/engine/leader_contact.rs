@@ -15,6 +15,8 @@ struct Inner<I> {
     /// Time at which this replica last had a leader, or started.
     last_leader: I,
     has_had_leader: bool,
+    /// The disk had no room for the leader's last entries.
+    has_refused_entries: bool,
     unknown_entry: Option<(String, I)>,
     /// Last error of the requests to the leader, and the time of the first one, while all of them fail.
     unreachable: Option<(String, I)>,
@@ -26,6 +28,7 @@ impl<I: Instant> Default for LeaderContact<I> {
             last: None,
             last_leader: I::now(),
             has_had_leader: false,
+            has_refused_entries: false,
             unknown_entry: None,
             unreachable: None,
         }))
@@ -36,6 +39,15 @@ impl<I: Instant> LeaderContact<I> {
     /// Records a message.
     pub(super) fn record(&self) {
         self.inner().last = Some(I::now());
+    }
+
+    /// Records whether the disk had room for the leader's entries.
+    pub(super) fn record_entries(&self, are_taken: bool) {
+        self.inner().has_refused_entries = !are_taken;
+    }
+
+    pub(super) fn has_refused_entries(&self) -> bool {
+        self.inner().has_refused_entries
     }
 
     /// Records that this replica has a leader, or is one.

@@ -96,13 +96,16 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         })
     }
 
-    /// Waits until [`Self::check_leader_outage`] fails, and returns its error.
-    pub(super) async fn until_leader_outage(&self) -> EngineError {
+    /// Waits until this replica gets no more entries, because of an outage of the leader or a full disk. Returns the reason.
+    pub(super) async fn until_left_behind(&self) -> EngineError {
         loop {
             // Sleep first, so that entries that have already arrived can be applied.
             R::sleep(CHECK_INTERVAL).await;
             if let Err(error) = self.check_leader_outage() {
                 return error;
+            }
+            if let Some(reason) = self.lag_for_lack_of_space() {
+                return EngineError::Unavailable { reason };
             }
         }
     }

@@ -71,6 +71,7 @@ where
         }
         let routes = Arc::clone(&self.0.routes);
         let leader_contact = Arc::clone(&self.0.leader_contact);
+        let engine = Arc::downgrade(&self.0);
         let disk = self.0.disk.clone();
         let store = Arc::clone(&self.0.store);
         // In this order: the entry was committed in the term of the vote at the latest, so each leader since then must have it.
@@ -78,7 +79,9 @@ where
         let term = self.0.log.vote().map_or(0, |vote| vote.leader_id.term);
         let readable = requests.scan((), move |(), request| {
             // Without entries, the request only shows that there is a leader. The leader repeats others until there is space.
-            if !request.entries.is_empty() && !disk.space().has_room_for_log() {
+            if !request.entries.is_empty()
+                && !engine.upgrade().is_some_and(|engine| engine.takes_entries(&request))
+            {
                 return std::future::ready(None);
             }
             let read = routes

@@ -3,6 +3,7 @@
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::Command;
 use zephyrfs_core::engine::{EngineError, FullDisks};
+use zephyrfs_proto::peer::{AppendRequest, Replica};
 
 use super::RaftEngine;
 use super::cluster::Members;
@@ -24,9 +25,11 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             ));
         }
         // The list of members is too costly for each write.
-        if command.adds_data() && self.versions.any_report(|replica| replica.is_nearly_full) {
-            let full = self.full_disks(&self.members());
-            if full.block_new_data {
+        let is_short = |replica: &Replica| replica.is_nearly_full || replica.lacks_space;
+        if self.versions.any_report(is_short) {
+            let members = self.members();
+            let full = self.full_disks(&members);
+            if members.are_read_only() || command.adds_data() && full.block_new_data {
                 let names = full.replicas.join(", ");
                 return refuse(format!(
                     "the disks of too many of the coordinator's replicas are nearly full ({names})"
@@ -54,6 +57,37 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             replicas: full.iter().map(|member| member.peer.name.clone()).collect(),
             block_new_data: is_leader_full || lacks_majority,
         }
+    }
+
+    /// As a follower, decides whether to store the entries of a request.
+    ///
+    /// A cluster that is read-only must still commit what was under way, and the first entry of each leader, or it could not serve
+    /// reads either. Those are few, so the ballast has room for them. It has none for catching up.
+    pub(super) fn takes_entries(&self, request: &AppendRequest) -> bool {
+        let are_needed = || {
+            let first = request
+                .previous
+                .map_or(0, |previous| previous.index.saturating_add(1));
+            let end = first.saturating_add(request.entries.len() as u64);
+            let is_open = request
+                .committed
+                .is_none_or(|committed| committed.index.saturating_add(1) < end);
+            is_open && self.members().are_read_only()
+        };
+        let are_taken = self.disk.space().has_room_for_log() || are_needed();
+        self.leader_contact.record_entries(are_taken);
+        are_taken
+    }
+
+    /// Returns the reason if this replica is a follower that falls behind because of its disk.
+    pub(super) fn lag_for_lack_of_space(&self) -> Option<String> {
+        let problem = self.space_problem()?;
+        let members = self.members();
+        let is_current = !self.leader_contact.has_refused_entries()
+            && !self.lacks_space_for_snapshot()
+            && self.snapshot_failure().is_none();
+        let keeps_up = members.leads || is_current && members.are_read_only();
+        (!keeps_up).then_some(problem)
     }
 
     /// Returns the reason why this replica cannot store what the leader sends.

@@ -104,8 +104,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
 
     /// Returns the reason why this replica is not ready, apart from fatal errors.
     fn not_ready_reason(&self, metrics: &RaftMetrics<RaftTypes<R>>, members: &Members) -> Option<String> {
-        // A leader without space hands over if it can; otherwise there is no majority.
-        if let Some(reason) = self.space_problem().filter(|_| !members.leads) {
+        if let Some(reason) = self.lag_for_lack_of_space() {
             return Some(reason);
         }
         if !self.has_membership() {

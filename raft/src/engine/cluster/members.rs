@@ -80,10 +80,16 @@ impl Members {
         self.leader_for >= self.contact_timeout
     }
 
-    /// Returns true if a voter is full and the others are no majority. A sole voter still serves reads.
+    /// Returns true if the voters with space are no majority. The leader then refuses all commands, and reads go on.
+    pub(in crate::engine) fn are_read_only(&self) -> bool {
+        let full = self.voters().filter(|voter| voter.lacks_space).count();
+        full > 0 && full * 2 >= self.voters().count()
+    }
+
+    /// Returns true if a voter is full, and too many of the others are unreachable.
     pub(in crate::engine) fn lack_space(&self) -> bool {
         let is_full = self.voters().any(|voter| voter.lacks_space);
-        is_full && self.voters().count() > 1 && !Self::have_quorum(self.voters())
+        is_full && !self.are_read_only() && !Self::have_quorum(self.voters())
     }
 
     /// Returns true if a majority of these voters can store new entries.
@@ -261,7 +267,9 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         }
         let lacks_quorum = self.stalls.is_lasting(&self.timeouts)
             || members.lack_space()
-            || members.can_tell_unreachable() && !Members::have_quorum(members.voters());
+            || members.can_tell_unreachable()
+                && !members.are_read_only()
+                && !Members::have_quorum(members.voters());
         self.member_reports.record_quorum(!lacks_quorum);
         let members = members.all.into_iter().map(|member| MemberReport {
             raft_id: member.id,

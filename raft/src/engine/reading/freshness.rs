@@ -50,7 +50,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             return Ok(());
         }
         // A follower that can call the leader but gets no messages from it learns the index, and never gets the entries.
-        match R::select2(self.wait_until_applied(needed), self.until_leader_outage()).await {
+        match R::select2(self.wait_until_applied(needed), self.until_left_behind()).await {
             Select2::First(result) => result,
             // The index may come from a write of the same request, and `Unavailable` promises that nothing was changed.
             Select2::Second(outage) if at_least.is_some() => Err(EngineError::TimedOut {

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use zephyrfs_core::engine::ClusterChange;
+use zephyrfs_core::engine::{ClusterChange, EngineError, Freshness};
 use zephyrfs_core::{Command, Engine as _, Proposal};
 use zephyrfs_proto::peer::Compaction;
 
 use super::each_seed;
 use super::membership::{assert_equal_rows, change, follower, write_everywhere};
+use super::network::now;
 use super::simulation::Simulation;
 use super::workload::register_nodes;
 use crate::disk::{DatabaseKind, Disk as _};
@@ -92,44 +93,77 @@ fn follower_that_cannot_write_its_snapshot_says_so_and_does_not_count() {
 }
 
 #[test]
-fn no_replica_is_ready_while_a_majority_is_full() {
-    each_seed(0..2, |seed| async move {
+fn cluster_serves_reads_while_a_majority_is_full() {
+    each_seed(0..3, |seed| async move {
         let mut sim = Simulation::new(seed, 3);
         sim.start_all().await;
         let leader = sim.wait_ready(LONG).await;
-        let with_space = if seed == 0 {
-            leader
-        } else {
-            follower(&sim, &leader)
-        };
-        let full: Vec<_> = sim
-            .names()
-            .into_iter()
-            .filter(|name| *name != with_space)
-            .collect();
+        register_nodes(&sim).await;
+        execute(&sim, &leader, file("kept", 0)).await;
+        sim.advance(Duration::from_secs(1)).await;
+        let mut full = sim.names();
+        match seed {
+            0 => full.retain(|name| *name != leader),
+            1 => full.retain(|name| *name != follower(&sim, &leader)),
+            _ => {}
+        }
         for name in &full {
             sim.running_disk(name).set_available(10);
         }
-        sim.wait_until("no replica is ready", Duration::from_secs(5), |sim| {
-            sim.names()
-                .iter()
-                .all(|name| sim.status(name).not_ready.is_some())
-        })
-        .await;
-        sim.stop(&with_space).await;
-        sim.start(&with_space).await;
-        for _ in 0..500 {
-            assert!(
-                sim.status(&with_space).not_ready.is_some(),
-                "ready after a restart"
-            );
-            sim.advance(Duration::from_millis(20)).await;
+        if seed == 0 {
+            // The leader has not heard of the full disks yet.
+            execute(&sim, &leader, file("under way", 0)).await;
         }
+
+        for _term in 0..2 {
+            sim.advance(Duration::from_secs(5)).await;
+            let leader = sim.wait_ready(LONG).await;
+            for name in sim.names() {
+                assert_eq!(sim.status(&name).full_disks.replicas, full, "{name}");
+                read(&sim, &name).await.unwrap();
+                let deleted = sim.call(&name, |engine| {
+                    Box::pin(async move { engine.execute(deletion("kept"), LONG).await })
+                });
+                let refusal = deleted.await.unwrap().unwrap_err().to_string();
+                assert!(refusal.contains("nearly full"), "{refusal}");
+            }
+            sim.stop(&leader).await;
+            sim.start(&leader).await;
+        }
+
         for name in &full {
             sim.running_disk(name).set_available(1 << 30);
         }
-        sim.wait_ready(LONG).await;
+        sim.advance(Duration::from_secs(5)).await;
+        let leader = sim.wait_ready(LONG).await;
+        execute(&sim, &leader, deletion("kept")).await;
+        assert_equal_rows(&sim).await;
     });
+}
+
+#[test]
+fn full_follower_refuses_reads_at_once() {
+    each_seed(0..1, |seed| async move {
+        let mut sim = Simulation::new(seed, 3);
+        sim.start_all().await;
+        let leader = sim.wait_ready(LONG).await;
+        register_nodes(&sim).await;
+        let full = follower(&sim, &leader);
+        sim.running_disk(&full).set_available(10);
+        execute(&sim, &leader, file("missed", 0)).await;
+
+        let started = now();
+        let refusal = read(&sim, &full).await.unwrap_err().to_string();
+        assert!(refusal.contains("no space"), "{refusal}");
+        assert!(now() - started < Duration::from_secs(1));
+    });
+}
+
+async fn read(sim: &Simulation, name: &str) -> Result<(), EngineError> {
+    let read = sim.call(name, |engine| {
+        Box::pin(async move { engine.nodes(Freshness::default()).await.map(drop) })
+    });
+    read.await.unwrap()
 }
 
 async fn execute(sim: &Simulation, name: &str, proposal: Proposal) {
