@@ -182,6 +182,16 @@ pub(crate) async fn send_once(
     request: &Request<'_>,
     limit: Duration,
 ) -> Result<(StatusCode, Vec<u8>), Failure> {
+    finish(begin(http, url, request, limit).await?, limit).await
+}
+
+/// The first half of [`send_once`]: waits until the response begins.
+pub(crate) async fn begin(
+    http: &Http,
+    url: Url,
+    request: &Request<'_>,
+    limit: Duration,
+) -> Result<reqwest::Response, Failure> {
     let mut builder = http
         .client
         .request(request.method.clone(), url)
@@ -197,7 +207,14 @@ pub(crate) async fn send_once(
         builder = builder.header(IDEMPOTENCY_KEY, key.as_str());
     }
     let sent = http.send(builder).await;
-    let mut response = sent.map_err(|error| Failure::of_transport(error, limit))?;
+    sent.map_err(|error| Failure::of_transport(error, limit))
+}
+
+/// The second half of [`send_once`].
+pub(crate) async fn finish(
+    mut response: reqwest::Response,
+    limit: Duration,
+) -> Result<(StatusCode, Vec<u8>), Failure> {
     let body = read_body(&mut response, limit).await?;
     Ok((response.status(), body))
 }

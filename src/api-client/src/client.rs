@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::select_ok;
 use reqwest::header::{HeaderMap, HeaderValue};
 use reqwest::{StatusCode, Url};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use zephyrfs_tls::{ClientFiles, Token, unverified};
 
 use crate::access::Access;
@@ -16,6 +16,7 @@ use crate::error::ClientError;
 use crate::exchange::Exchange;
 use crate::failover::{Connection, Lease, Rotation, Setback};
 use crate::line::Line;
+use crate::overtaking::{Turns, connect_to_healthy_replica};
 use crate::request::{Request, RetrySafety};
 use crate::response::ApiResponse;
 use crate::transport::{Http, Transport};
@@ -72,6 +73,7 @@ pub struct Client {
     pool: Connection<Pool>,
     reuse: Reuse,
     pub(crate) line: Arc<Line>,
+    pub(crate) turns: Arc<Turns>,
     /// Headers that identify the caller of a proxy.
     caller: Option<HeaderMap>,
 }
@@ -120,6 +122,7 @@ impl Client {
             pool: Connection::default(),
             reuse: Reuse::SINGLE_CALLS,
             line: Arc::default(),
+            turns: Arc::default(),
             caller: None,
         }
     }
@@ -212,9 +215,20 @@ impl Client {
             };
             Err(ClientError::unavailable(format!("{url} ({reason})")))
         };
-        select_ok(self.endpoints.urls().map(check).map(Box::pin))
-            .await
-            .map(drop)
+        let behind_balancer = async {
+            sleep(timeout / 4).await;
+            connect_to_healthy_replica(self, self.endpoint(0)).await
+        };
+        tokio::select! {
+            biased;
+            checked = select_ok(self.endpoints.urls().map(check).map(Box::pin)) => checked.map(drop),
+            Some(_) = behind_balancer, if self.may_be_balanced() => Ok(()),
+        }
+    }
+
+    /// Returns true if the only way to another replica is a new connection to the same address.
+    pub(crate) fn may_be_balanced(&self) -> bool {
+        self.endpoints.count() == 1 && self.transport.is_none()
     }
 
     /// Makes the next request start at the next endpoint.
@@ -297,6 +311,11 @@ impl Client {
             connect_timeout,
             pool: None,
         })
+    }
+
+    /// Returns connections that no other request uses, and that stay open between requests.
+    pub(crate) fn separate_pool(&self, connect_timeout: Duration) -> Result<Http, ClientError> {
+        Ok(self.http(self.http_client(connect_timeout, Reuse::TRANSFERS.time)?))
     }
 
     fn connect_timeout(&self, timeout: Duration) -> Duration {

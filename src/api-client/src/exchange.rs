@@ -10,12 +10,13 @@ use reqwest::StatusCode;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::attempt::{Failure, FailureKind, send_once};
+use crate::attempt::{Failure, FailureKind, begin, finish};
 use crate::cause::Cause;
 use crate::client::{Client, Connections};
 use crate::endpoint::Endpoint;
 use crate::error::ClientError;
 use crate::failover::{Failover, Setback};
+use crate::overtaking::{self, overtake};
 use crate::request::{Request, RetrySafety};
 use crate::response::ApiResponse;
 use crate::stale::Staleness;
@@ -165,16 +166,16 @@ impl<'r> Exchange<'r> {
     }
 
     /// Sends the request to one endpoint. Returns the answer if it is definite.
-    async fn attempt(&self, position: usize, limit: Duration) -> Result<Answer, Failure> {
-        let http = &self.connections.http;
-        let endpoint = self.client.endpoint(position);
-        let url = endpoint.resource(&self.request.path, &self.request.query);
-        let others = self.client.rotation.order().filter(|other| *other != position);
-        let others: Vec<_> = others.map(|other| self.client.endpoint(other)).collect();
+    async fn attempt(&mut self, position: usize, limit: Duration) -> Result<Answer, Failure> {
+        let client = self.client;
+        let http = &self.connections.http.clone();
+        let endpoint = client.endpoint(position);
+        let others = client.rotation.order().filter(|other| *other != position);
+        let others: Vec<_> = others.map(|other| client.endpoint(other)).collect();
         let may_leave = self.failover.untried() > 0 && self.request.retry_safety != RetrySafety::Unsafe;
         let sent = tokio::select! {
             biased;
-            sent = send_once(http, url, self.request, limit) => sent,
+            sent = self.send(endpoint, limit) => sent,
             () = hangs(http, endpoint, &others), if may_leave => Err(Failure::no_response("it hangs".to_owned())),
         };
         let (status, body) = match sent {
@@ -194,6 +195,31 @@ impl<'r> Exchange<'r> {
             return Ok(Ok(ApiResponse::undecoded(endpoint.to_string(), body)));
         }
         Ok(ApiResponse::new(endpoint.to_string(), status, &body))
+    }
+
+    /// Sends the request, and lets a second one [overtake](crate::overtaking) it if the address may be that of a load balancer.
+    async fn send(&mut self, endpoint: &Endpoint, limit: Duration) -> Result<(StatusCode, Vec<u8>), Failure> {
+        let request = self.request;
+        let url = endpoint.resource(&request.path, &request.query);
+        let may_overtake = self.client.may_be_balanced() && overtaking::is_allowed(request);
+        let mut is_sent_twice = false;
+        let second = Box::pin(overtake(
+            self.client,
+            endpoint,
+            request,
+            limit,
+            &mut is_sent_twice,
+        ));
+        let begun = tokio::select! {
+            biased;
+            begun = begin(&self.connections.http, url, request, limit) => begun,
+            Some(response) = second, if may_overtake => {
+                self.connections.report(Setback::Unusable);
+                Ok(response)
+            }
+        };
+        self.may_have_taken_effect |= is_sent_twice && request.retry_safety != RetrySafety::ReadOnly;
+        finish(begun?, limit).await
     }
 
     /// Returns an answer that ends the exchange. A stale one is only kept, in case that no other is better.

@@ -6,6 +6,8 @@
 //!    ready replica only for new connections.
 //! 4. Once each replica has failed, the call pauses and begins another round, until its deadline ([`Failover`]).
 //!
+//! With one address, a REST call that gets no response is also sent a second time (`overtaking.rs`).
+//!
 //! Internal: any release may change this module.
 
 use std::error::Error as _;

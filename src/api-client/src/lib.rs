@@ -16,6 +16,7 @@ pub mod failover;
 pub mod following;
 mod line;
 mod nodes;
+mod overtaking;
 #[doc(hidden)]
 pub mod proofs;
 mod replicas;

@@ -130,6 +130,43 @@ async fn hanging_replica_does_not_get_its_share_of_a_long_timeout() {
     assert_eq!(second.lines(), ["GET /live", "POST /api/v1/files/register"]);
 }
 
+#[tokio::test]
+async fn request_overtakes_a_replica_that_hangs_behind_a_balancer() {
+    // The first probe reaches the hanging replica too, and the second one a replica that is not ready.
+    let balancer = FakeServer::start([Reaction::Hang, Reaction::Hang, no_leader(), done()]);
+    let urls = [balancer.url()];
+    let request = keyed();
+    let response = tokio::time::timeout(Duration::from_secs(60), send(&urls, 3_600_000, &request)).await;
+    assert!(response.unwrap().unwrap().follows_unknown_outcome);
+    let writes = balancer
+        .received()
+        .into_iter()
+        .filter(|sent| sent.line.starts_with("POST"));
+    let keys: Vec<_> = writes.map(|sent| sent.key.unwrap()).collect();
+    assert_eq!(keys, ["key-1", "key-1"]);
+}
+
+#[tokio::test]
+async fn unsafe_and_long_requests_are_not_overtaken() {
+    let post = |safety| Request::post(["cluster", "resize"], &"body", safety).unwrap();
+    let long = post(RetrySafety::Idempotent).retry_for(Duration::from_secs(30));
+    let check = async |request: Request<'static>| {
+        let balancer = FakeServer::start([Reaction::Hang, done()]);
+        send(&[balancer.url()], 4_000, &request).await.unwrap_err();
+        assert_eq!(balancer.lines(), ["POST /api/v1/cluster/resize"]);
+    };
+    tokio::join!(check(post(RetrySafety::Unsafe)), check(long));
+}
+
+#[tokio::test]
+async fn probe_passes_a_replica_that_hangs_behind_a_balancer() {
+    let balancer = FakeServer::start([Reaction::Hang, done()]);
+    client(&[balancer.url()])
+        .probe(Duration::from_secs(8))
+        .await
+        .unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_request_stays_with_a_replica_that_answers_probes() {
     let first = FakeServer::start([Reaction::Hang, done()]);
