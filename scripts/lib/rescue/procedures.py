@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import signal
 import subprocess
 import tempfile
 import time
@@ -90,6 +91,22 @@ class Procedures(unittest.TestCase):
         self.assertIn(fails_with or "All replicas are ready", output)
         return output
 
+    def interrupt_question(self, ending: signal.Signals, *arguments: str) -> None:
+        with subprocess.Popen(
+            [REPOSITORY / "k8s/rescue", *arguments, f"--kubeconfig={self.kubernetes.kubeconfig}"],
+            env={"PATH": os.environ["PATH"], "HOME": str(self.kubernetes.directory)},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+        ) as process:
+            assert process.stdout
+            output = b""
+            while b"Type yes" not in output:
+                part = os.read(process.stdout.fileno(), 4096)
+                self.assertTrue(part, output)
+                output += part
+            process.send_signal(ending)
+            process.wait(TIMEOUT)
+
     def volumes_with(self, pattern: str) -> list[int]:
         return [replica for replica in REPLICAS if any(self.kubernetes.volume(replica).glob(pattern))]
 
@@ -133,6 +150,16 @@ class Procedures(unittest.TestCase):
         self.assertEqual(self.coordinator(0, "cluster", "status")["cluster_id"], cluster_id)
         self.assertEqual(self.volumes_with("before-*") + self.volumes_with("restoring"), [])
         self.assertTrue(backup.exists())
+
+    def test_lost_terminal_does_not_leave_the_replicas_stopped_unnoticed(self) -> None:
+        self.install()
+        self.write("early")
+        backup = self.coordinator(0, "backup", "create")["path"]
+
+        self.interrupt_question(signal.SIGHUP, "restore", backup)
+        self.wait_until_ready()
+        self.interrupt_question(signal.SIGKILL, "restore", backup)
+        self.rescue("restore", backup, answer="no", fails_with="the others stay stopped")
 
     def test_restore_from_a_shared_location_replaces_unreadable_data_and_can_be_finished_later(self) -> None:
         self.install(backups="shared")
