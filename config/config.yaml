@@ -84,8 +84,11 @@ coordinator:
   repair_delay_last: 1m
   # Longest time for which repair waits for a node that sleeps, has announced a pause, or has used up its monthly traffic.
   max_away: 7d
-  # Time for which unreferenced chunks are kept before nodes delete them. Deleted files can be restored for as long.
+  # Time for which unreferenced chunks are kept before nodes delete them.
   gc_grace: 1h
+  # Time for which deleted and replaced files can be restored, unless a policy sets another one. Default: 30d, or
+  # gc_grace if that is not 1h.
+  # keep_deleted: 30d
   # Time after which an upload expires if its client does not renew it.
   upload_timeout: 24h
   # Repair stops if more than this fraction of the active nodes become inactive together.

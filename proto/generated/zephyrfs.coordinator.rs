@@ -1566,6 +1566,19 @@ pub struct DataSummary {
     #[serde(default)]
     #[schema(required)]
     pub surviving_backup_at: ::core::option::Option<i64>,
+    /// Like `files_by_health`, for versions whose affected chunks no current file has.
+    #[prost(map = "string, uint64", tag = "15")]
+    #[serde(default)]
+    #[schema(required)]
+    pub versions_by_health: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        u64,
+    >,
+    /// Size of all versions, without their copies and the chunks that current files have.
+    #[prost(int64, tag = "16")]
+    #[serde(default)]
+    #[schema(required)]
+    pub history_bytes: i64,
 }
 /// Answer to one of the questions of `coordinator status`.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2277,6 +2290,11 @@ pub struct FileHealth {
     #[serde(default)]
     #[schema(required)]
     pub shared_domain: ::prost::alloc::string::String,
+    /// Id of the version; empty for a current file.
+    #[prost(string, tag = "6")]
+    #[serde(default)]
+    #[schema(required)]
+    pub version: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckFilesResponse {
@@ -2900,6 +2918,14 @@ pub struct PurgeVersionsRequest {
     #[prost(bool, tag = "2")]
     #[serde(default)]
     pub dry_run: bool,
+    /// `file_id` is a folder, and ends with a slash; `/` stands for all files. Repeat the request until no `next_page_token` is returned.
+    #[prost(bool, tag = "3")]
+    #[serde(default)]
+    pub recursive: bool,
+    /// With `recursive`: the `next_page_token` of the previous response.
+    #[prost(string, optional, tag = "4")]
+    #[serde(default)]
+    pub page_token: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2922,6 +2948,16 @@ pub struct PurgeVersionsResponse {
     #[serde(default)]
     #[schema(required)]
     pub has_current: bool,
+    /// Size with which these versions counted as history.
+    #[prost(int64, tag = "5")]
+    #[serde(default)]
+    #[schema(required)]
+    pub bytes: i64,
+    /// Null unless a folder has further versions.
+    #[prost(string, optional, tag = "6")]
+    #[serde(default)]
+    #[schema(required)]
+    pub next_page_token: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A file to make of stored content.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3284,6 +3320,10 @@ pub struct SetPolicyRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub data_shards: ::core::option::Option<u32>,
+    /// Room for versions in bytes, besides what the current files leave of the quota. 0 clears the setting.
+    #[prost(int64, optional, tag = "11")]
+    #[serde(default)]
+    pub history_budget: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovePolicyRequest {
@@ -3374,6 +3414,21 @@ pub struct PolicyEffect {
     #[serde(default)]
     #[schema(required)]
     pub nodes_needed: u32,
+    /// Number of existing versions that would end earlier than now planned, including `expiring_files`.
+    #[prost(int64, tag = "10")]
+    #[serde(default)]
+    #[schema(required)]
+    pub shortened_versions: i64,
+    /// Size with which they count as history.
+    #[prost(int64, tag = "11")]
+    #[serde(default)]
+    #[schema(required)]
+    pub shortened_bytes: i64,
+    /// The change cuts the retention of versions short, or may do so. Ask a person before you make it.
+    #[prost(bool, tag = "12")]
+    #[serde(default)]
+    #[schema(required)]
+    pub needs_confirmation: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoliciesRequest {}
@@ -3386,6 +3441,16 @@ pub struct ListPoliciesResponse {
     #[serde(default)]
     #[schema(required)]
     pub items: ::prost::alloc::vec::Vec<FilePolicy>,
+    /// Size of the versions outside of all quotas and history budgets.
+    #[prost(int64, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub shared_history_bytes: i64,
+    /// The budget that they share. 0 if there is none yet.
+    #[prost(int64, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub shared_history_budget: i64,
 }
 /// Settings for the files whose ids start with a prefix. For each setting, the longest prefix that has it wins.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3451,6 +3516,16 @@ pub struct FilePolicy {
     #[serde(default)]
     #[schema(required)]
     pub data_shards: u32,
+    /// Size of the versions, without those below a longer prefix that has a quota or a history budget.
+    #[prost(int64, tag = "13")]
+    #[serde(default)]
+    #[schema(required)]
+    pub history_bytes: i64,
+    /// Room for versions besides what the current files leave of the quota. 0 if it is not set; it then equals the quota.
+    #[prost(int64, tag = "14")]
+    #[serde(default)]
+    #[schema(required)]
+    pub history_budget: i64,
     /// `prefix` is a folder, and the policy also covers the file with that folder's name.
     #[prost(bool, tag = "20")]
     #[serde(default)]

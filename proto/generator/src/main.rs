@@ -99,10 +99,19 @@ fn main() -> Result<(), Box<dyn Error>> {
         .emit_rerun_if_changed(false)
         .out_dir(out);
     // Older servers refuse unknown fields here.
-    for field in ["expire_after", "encryption", "data_shards"] {
+    for field in ["expire_after", "encryption", "data_shards", "history_budget"] {
         builder = builder.field_attribute(
             format!(".zephyrfs.coordinator.SetPolicyRequest.{field}"),
             r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
+        );
+    }
+    for (field, is_unset) in [
+        ("recursive", "std::ops::Not::not"),
+        ("page_token", "Option::is_none"),
+    ] {
+        builder = builder.field_attribute(
+            format!(".zephyrfs.coordinator.PurgeVersionsRequest.{field}"),
+            format!(r#"#[serde(skip_serializing_if = "{is_unset}")]"#),
         );
     }
     for field in ["merge_metadata", "keep_attributes"] {

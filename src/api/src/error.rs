@@ -255,6 +255,11 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
             "quota exceeded",
         ),
         Rejection::Protected { .. } => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "protected"),
+        Rejection::HistoryFull { .. } => domain_error(
+            Code::ResourceExhausted,
+            StatusCode::INSUFFICIENT_STORAGE,
+            "history full",
+        ),
         Rejection::LinkFull => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "link full"),
         Rejection::QuotaPending { .. } => retryable(
             Code::Unavailable,

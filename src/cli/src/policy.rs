@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use zephyrfs_client::Api;
+use zephyrfs_client::api::ApiCall;
 use zephyrfs_proto::coordinator::{
     ChangePolicyResponse, FilePolicy, ListPoliciesResponse, PolicyEffect, SetPolicyRequest,
 };
@@ -14,7 +15,7 @@ use crate::arguments::{ClientArgs, WriteArgs};
 use crate::exit::CliError;
 use crate::session::Session;
 use crate::table::{self, Align};
-use crate::{display, values};
+use crate::{display, question, values};
 
 /// Value that clears a setting.
 const DEFAULT: &str = "default";
@@ -61,6 +62,9 @@ pub(crate) enum PolicyAction {
         /// Maximum size of the files, without their copies and deleted versions
         #[arg(long, value_name = "SIZE", value_parser = quota, group = "settings")]
         quota: Option<i64>,
+        /// Room for deleted and replaced versions, besides what the files leave of the quota; by default it equals the quota
+        #[arg(long, value_name = "SIZE", value_parser = quota, group = "settings")]
+        history_budget: Option<i64>,
     },
     /// List the policies with their usage
     List,
@@ -76,6 +80,9 @@ pub(crate) struct ChangeArgs {
     /// Change nothing, and show the bytes that would be copied, deleted or saved, and the files that would expire
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask before the retention of existing versions is cut short
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     write: WriteArgs,
 }
@@ -127,15 +134,13 @@ impl PolicyAction {
     /// Any [`CliError`].
     pub(crate) async fn run(self, session: &mut Session<'_>) -> Result<(), CliError> {
         match self {
-            Self::List => {
-                let render = |list: ListPoliciesResponse| render_list(list.items);
-                session.show(session.api().policies(), render).await
-            }
+            Self::List => session.show(session.api().policies(), render_all).await,
             Self::Set {
                 change:
                     ChangeArgs {
                         prefix,
                         dry_run,
+                        yes,
                         write,
                     },
                 copies,
@@ -145,6 +150,7 @@ impl PolicyAction {
                 encryption,
                 public,
                 quota,
+                history_budget,
             } => {
                 let encryption = encryption.map(|rule| rule.replace(DEFAULT, ""));
                 let body = SetPolicyRequest {
@@ -157,16 +163,30 @@ impl PolicyAction {
                     is_lifecycle_rule: false,
                     data_shards,
                     quota,
+                    history_budget,
                     dry_run,
                 };
+                if body.keep_deleted.is_some() && !dry_run && !yes {
+                    let trial = SetPolicyRequest {
+                        dry_run: true,
+                        ..body.clone()
+                    };
+                    let trial = api_for_change(session, true).set_policy(&trial);
+                    confirm_retention(trial, session).await?;
+                }
                 let change = api_for_change(session, dry_run).set_policy(&body);
                 session.show(change.with_key(write.key()), render_change).await
             }
             Self::Remove(ChangeArgs {
                 prefix,
                 dry_run,
+                yes,
                 write,
             }) => {
+                if !dry_run && !yes {
+                    let trial = api_for_change(session, true).remove_policy(&prefix, true);
+                    confirm_retention(trial, session).await?;
+                }
                 let change = api_for_change(session, dry_run).remove_policy(&prefix, dry_run);
                 session.show(change.with_key(write.key()), render_change).await
             }
@@ -179,6 +199,43 @@ fn api_for_change(session: &mut Session<'_>, dry_run: bool) -> Api {
         session.set_default_timeout(DRY_RUN_TIMEOUT);
     }
     session.api()
+}
+
+/// Sends the dry run of a change, and asks the operator if it cuts the retention of versions short.
+async fn confirm_retention(
+    trial: ApiCall<'_, ChangePolicyResponse>,
+    session: &mut Session<'_>,
+) -> Result<(), CliError> {
+    let effect = match session.send(trial).await {
+        Ok(response) => response.read()?.effect,
+        // The change itself reports that, unless it repeats an earlier one.
+        Err(CliError::NotFound(_)) => None,
+        Err(error) => return Err(error),
+    };
+    let Some(effect) = effect.filter(|effect| effect.needs_confirmation) else {
+        return Ok(());
+    };
+    let loss = describe_shortening(&effect);
+    if question::confirm(&format!("This shortens the retention: {loss}. Continue?")) {
+        return Ok(());
+    }
+    Err(CliError::Rejected(format!(
+        "this shortens the retention: {loss}. Nothing was changed; to confirm, add --yes"
+    )))
+}
+
+fn describe_shortening(effect: &PolicyEffect) -> String {
+    let bound = if effect.is_complete { "" } else { "at least " };
+    let plural = if effect.shortened_versions == 1 { "" } else { "s" };
+    let soon = match effect.expiring_files {
+        0 => String::new(),
+        count => format!(", {count} of them by {}", display::time(effect.ends_at)),
+    };
+    format!(
+        "{bound}{} version{plural} ({}) would be destroyed earlier than planned{soon}",
+        effect.shortened_versions,
+        display::size(effect.shortened_bytes)
+    )
 }
 
 fn render_change(
@@ -219,6 +276,9 @@ fn render_change(
             ),
         ]);
         text += &render_conversion(&effect, &notes, bound);
+        if effect.needs_confirmation {
+            text += &format!("The retention gets shorter: {}.\n", describe_shortening(&effect));
+        }
         if effect.expiring_files + effect.expiring_current_files > 0 && effect.ends_at > 0 {
             text += &format!("They would expire by {}.\n", display::time(effect.ends_at));
         }
@@ -257,6 +317,30 @@ fn render_conversion(effect: &PolicyEffect, notes: &[String], bound: &str) -> St
     format!("\n{}{}", table::fields(fields), notes.collect::<String>())
 }
 
+fn render_all(list: ListPoliciesResponse) -> String {
+    let table = render_list(list.items);
+    if list.shared_history_bytes == 0 {
+        return table;
+    }
+    let size = match list.shared_history_budget {
+        0 => display::size(list.shared_history_bytes),
+        budget => display::usage(list.shared_history_bytes, budget),
+    };
+    format!("{table}\nHistory of the folders without a quota: {size}\n")
+}
+
+/// Returns the size of a policy's versions, and the room that they have if the policy limits it.
+fn history(policy: &FilePolicy) -> String {
+    let size = display::size(policy.history_bytes);
+    let room = match (policy.quota, policy.history_budget) {
+        (0, 0) => return size,
+        (0, budget) => budget,
+        (quota, 0) => quota.saturating_add(quota).saturating_sub(policy.used_bytes),
+        (quota, budget) => quota.saturating_add(budget).saturating_sub(policy.used_bytes),
+    };
+    format!("{size} of {}", display::size(room.max(0)))
+}
+
 fn render_list(policies: Vec<FilePolicy>) -> String {
     let header = [
         ("PREFIX", Align::Left),
@@ -270,6 +354,7 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
         ("ENCRYPTION", Align::Left),
         ("PUBLIC", Align::Left),
         ("DATA SHARDS", Align::Right),
+        ("HISTORY", Align::Right),
     ];
     let state = |policy: &FilePolicy| match policy.quota {
         _ if policy.is_pending => "being applied",
@@ -299,6 +384,7 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
             display::text(&policy.encryption),
             display::text(&policy.public),
             count(policy.data_shards),
+            history(&policy),
         ]
     };
     table::rows(&header, policies.into_iter().map(row))

@@ -88,18 +88,13 @@ fn add_status_command(error: CliError) -> CliError {
 
 /// Returns the parts of the summary that say something: nothing while all files are healthy.
 fn summary_fields(summary: &DataSummary) -> Vec<(&'static str, String)> {
-    let files = ["lost", "unavailable", "degraded"]
-        .into_iter()
-        .filter_map(|state| {
-            let count = summary.files_by_health.get(state)?;
-            Some(format!("{count} {state}"))
-        });
-    let files: Vec<String> = files.collect();
-    let affected = if files.is_empty() {
-        None
-    } else {
-        Some(format!("at least {}", files.join(", ")))
-    };
+    let [files, versions] = [&summary.files_by_health, &summary.versions_by_health].map(|by_health| {
+        let counts: Vec<String> = ["lost", "unavailable", "degraded"]
+            .into_iter()
+            .filter_map(|state| Some(format!("{} {state}", by_health.get(state)?)))
+            .collect();
+        (!counts.is_empty()).then(|| format!("at least {}", counts.join(", ")))
+    });
     let later = |seconds: u64| {
         format!(
             "in {}",
@@ -107,7 +102,8 @@ fn summary_fields(summary: &DataSummary) -> Vec<(&'static str, String)> {
         )
     };
     let fields = [
-        ("Affected files", affected),
+        ("Affected files", files),
+        ("Affected versions", versions),
         ("Repair starts", summary.repair_starts_in_seconds.map(later)),
         ("Repair ends", summary.repair_ends_in_seconds.map(later)),
     ];

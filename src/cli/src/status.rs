@@ -58,7 +58,8 @@ pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
     };
     session.output.result(&status, |_| {
         let mut sections = verdict(status.summary.as_ref(), status.problems.as_deref());
-        sections.extend(network_stats.as_ref().map(render));
+        let history = status.summary.as_ref().map_or(0, |summary| summary.history_bytes);
+        sections.extend(network_stats.as_ref().map(|network| render(network, history)));
         sections.push(cluster::render(&cluster_status));
         sections.join("\n")
     })?;
@@ -128,10 +129,10 @@ pub(crate) fn render_problems(problems: Option<&[Problem]>) -> String {
     }
 }
 
-fn render(network: &NetworkStats) -> String {
+fn render(network: &NetworkStats, history_bytes: i64) -> String {
     // Truncate to whole seconds.
     let average_uptime = network.average_node_uptime as i64;
-    table::fields([
+    let mut fields = vec![
         (
             "Nodes",
             match (network.total_nodes - network.removed_nodes, network.removed_nodes) {
@@ -149,6 +150,15 @@ fn render(network: &NetworkStats) -> String {
             display::usage(network.total_storage_used, network.total_storage_capacity),
         ),
         ("Files", network.total_files.to_string()),
+    ];
+    if history_bytes > 0 {
+        let size = display::size(history_bytes);
+        fields.push((
+            "History",
+            format!("{size} in earlier versions, without their copies"),
+        ));
+    }
+    fields.extend([
         ("Chunks", network.total_chunks.to_string()),
         (
             "Network uptime",
@@ -158,5 +168,6 @@ fn render(network: &NetworkStats) -> String {
             "Node uptime",
             format!("{} on average", display::duration(average_uptime)),
         ),
-    ])
+    ]);
+    table::fields(fields)
 }

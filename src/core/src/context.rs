@@ -116,6 +116,11 @@ impl Context {
         self.version >= Version::GATE
     }
 
+    /// Returns true if the versions of uploaded files have a default retention of their own.
+    pub fn keeps_uploads_longer(&self) -> bool {
+        self.version >= Version::BUDGETS
+    }
+
     /// Returns true if one witness makes neither a node unreachable nor a chunk unreadable.
     pub fn weighs_witnesses(&self) -> bool {
         self.version >= Version::WITNESSES

@@ -286,6 +286,44 @@ pub enum Rejection {
         /// The version or the chunk, in words.
         subject: String,
     },
+    /// The versions below a budget would take too much room.
+    #[error("{}", describe_full_history(prefix.as_deref(), *history, *room, *growth))]
+    #[serde(rename = "HistoryFull@17")]
+    HistoryFull {
+        /// Prefix of the policy; `None` for the budget that the folders without a quota share.
+        prefix: Option<String>,
+        /// Size of the versions.
+        history: ByteSize,
+        /// Room that the current files leave for them.
+        room: ByteSize,
+        /// Size that the request adds.
+        growth: ByteSize,
+    },
+}
+
+fn describe_full_history(
+    prefix: Option<&str>,
+    history: ByteSize,
+    room: ByteSize,
+    growth: ByteSize,
+) -> String {
+    let owner = match prefix {
+        None => "the folders without a quota".to_owned(),
+        Some("") => "\"/\"".to_owned(),
+        Some(prefix) => format!("{prefix:?}"),
+    };
+    let need = if growth == ByteSize::ZERO {
+        String::new()
+    } else {
+        format!(", and this write needs {} more", bytesize::ByteSize(growth.get()))
+    };
+    let history = bytesize::ByteSize(history.get());
+    let room = bytesize::ByteSize(room.get());
+    format!(
+        "the history budget of {owner} is used up: earlier versions take {history} of {room}{need}; wait until versions \
+         expire, or ask an operator to free them with `coordinator file purge FOLDER/`, or to run `coordinator policy set \
+         FOLDER/ --history-budget SIZE`"
+    )
 }
 
 impl Rejection {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::id::{FileId, Stage};
-use crate::row::{ClusterRow, FileKind, FileRow, Gap, History, Policies, PolicyRow, Reprieve};
+use crate::row::{ClusterRow, Fate, FileKind, FileRow, Gap, History, Policies, PolicyRow, Reprieve};
 use crate::units::{Millis, Timestamp};
 use crate::view::View;
 
@@ -13,7 +13,7 @@ const FOREVER: Millis = Millis::new(u64::MAX);
 /// Times for which files that are not current are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lifetimes {
-    /// Time for deleted versions without a policy: the grace period of chunks.
+    /// The grace period of chunks. Without a policy, versions last as long, or for [`ClusterRow::keep_uploaded`].
     pub deleted: Millis,
     /// Time for uploads that are not renewed.
     pub upload: Millis,
@@ -86,8 +86,18 @@ impl<'v> Retention<'v> {
             .map_or(start.plus(span), |history| history.after(start, span))
     }
 
+    /// Returns the time for which a version without a policy is kept.
+    fn default_retention(&self, is_uploaded: bool) -> Millis {
+        let grace = self.lifetimes.deleted;
+        match self.cluster.and_then(|cluster| cluster.keep_uploaded) {
+            Some(retention) if is_uploaded => retention,
+            Some(retention) => retention.min(grace),
+            None => grace,
+        }
+    }
+
     /// Returns the lifetime in a stage for an id or a prefix, and the reprieves that apply.
-    fn rule(&self, stage: Stage, id: &str) -> (Millis, Vec<Reprieve>) {
+    fn rule(&self, stage: Stage, id: &str, is_uploaded: bool) -> (Millis, Vec<Reprieve>) {
         let mut reprieves = Vec::new();
         for (_, row) in self.policies.above(id) {
             let (lifetime, reprieve) = match stage {
@@ -103,19 +113,27 @@ impl<'v> Retention<'v> {
         let default = match stage {
             Stage::Current => FOREVER,
             Stage::Upload => self.lifetimes.upload,
-            Stage::Deleted => self.lifetimes.deleted,
+            Stage::Deleted => self.default_retention(is_uploaded),
         };
         (default, reprieves)
     }
 
     /// Returns the lifetime in a stage for an id or a prefix.
     pub fn lifetime(&self, stage: Stage, id: &str) -> Millis {
-        self.rule(stage, id).0
+        self.rule(stage, id, true).0
+    }
+
+    /// Like [`Self::lifetime`], for files that were only [registered](FileRow::is_uploaded). It is never longer.
+    pub fn shortest_lifetime(&self, stage: Stage, id: &str) -> Millis {
+        self.rule(stage, id, false).0
     }
 
     /// Returns the earliest time at which a file in any stage expires; `None` if it does not.
     pub fn end(&self, file: &FileId, row: &FileRow) -> Option<Timestamp> {
-        let (start, (lifetime, reprieves)) = (idle_since(file, row), self.rule(file.stage(), file.parts().0));
+        let start = idle_since(file, row);
+        // A trace marks a gap in the history, so it lasts as long as any version around it.
+        let lasts_long = row.is_uploaded() || row.provenance.fate == Fate::Purged;
+        let (lifetime, reprieves) = self.rule(file.stage(), file.parts().0, lasts_long);
         if file.is_current()
             && (lifetime == FOREVER || *row.kind() == FileKind::Folder || self.history().is_none())
         {
@@ -170,7 +188,7 @@ impl<'v> Retention<'v> {
         new: Millis,
         now: Timestamp,
     ) -> Option<Reprieve> {
-        let (old, reprieves) = self.rule(stage, prefix);
+        let (old, reprieves) = self.rule(stage, prefix, true);
         let running = reprieves.iter().filter(|reprieve| !self.is_over(reprieve, now));
         let lifetime = running.map(|reprieve| reprieve.lifetime).fold(old, Millis::max);
         (new < lifetime).then_some(Reprieve {

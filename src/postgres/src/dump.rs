@@ -24,8 +24,10 @@ pub(crate) async fn dump(
     } else {
         nodes::columns_without_disks()
     };
-    let policy_columns = if has_table(connection, "policy_usage").await? {
+    let policy_columns = if has_table(connection, "policy_history").await? {
         policies::WITH_USAGE
+    } else if has_table(connection, "policy_usage").await? {
+        policies::WITHOUT_HISTORY
     } else {
         policies::WITHOUT_USAGE
     };

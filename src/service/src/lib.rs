@@ -42,8 +42,8 @@ pub use drains::{
 };
 pub use files::{
     BegunUpload, ChangedPolicy, FileChunkDetails, FileDetails, FileListQuery, FileRegistration, FileResults,
-    FileSummary, Files, FolderEntry, FolderPage, PolicyDetails, PolicyEffect, PurgedVersions, RegisteredFile,
-    RegisteredFiles, StagedFile, UploadLimits,
+    FileSummary, Files, FolderEntry, FolderPage, PolicyDetails, PolicyEffect, PolicyList, PurgedVersions,
+    RegisteredFile, RegisteredFiles, StagedFile, UploadLimits,
 };
 pub use health::{
     ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, RepairStatus, TaskCount, Why, WhyCopy,
@@ -67,7 +67,7 @@ pub mod jobs {
     pub use crate::base::{Job, JobError, Jobs};
     pub use crate::cluster::{Housekeeping, Releases};
     pub use crate::files::{PolicyChanges, Retention};
-    pub use crate::health::WidePrefixes;
+    pub use crate::health::{HistorySurvey, WidePrefixes};
     pub use crate::nodes::Expiry;
     pub use crate::repair::{RepairRounds, RestartedNodes};
 }

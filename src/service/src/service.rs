@@ -9,8 +9,8 @@ use zephyrfs_core::units::Timestamp;
 use crate::backups::{BackupSettings, Backups, NodeBackups};
 use crate::base::{Base, IdSource, Limits, Settings};
 use crate::jobs::{
-    Expiry, Housekeeping, Jobs, PolicyChanges, Releases, RepairRounds, RestartedNodes, Retention,
-    WidePrefixes,
+    Expiry, HistorySurvey, Housekeeping, Jobs, PolicyChanges, Releases, RepairRounds, RestartedNodes,
+    Retention, WidePrefixes,
 };
 use crate::placement::Placer;
 use crate::{Access, Cluster, Copies, DirectoryKeeper, Drains, Files, Health, Nodes, Repairer, Watches};
@@ -86,6 +86,7 @@ impl Service {
         jobs.start(Retention::new(Arc::clone(&self.files)));
         jobs.start(PolicyChanges::new(Arc::clone(&self.files)));
         jobs.start(WidePrefixes::new(Arc::clone(&self.health)));
+        jobs.start(HistorySurvey::new(Arc::clone(&self.health)));
         jobs.start(RestartedNodes::new(Arc::clone(&self.repair)));
         jobs.start(RepairRounds::new(Arc::clone(&self.repair)));
         jobs.start(Housekeeping::new(

@@ -95,9 +95,9 @@ async fn mirror_spares_excluded_files_and_can_be_undone() {
     network.ask("file restore d/").await;
     assert_eq!(network.ids().await, before);
     network.ask("file delete -r d").await;
-    let removed = network.ask("policy remove d/").await;
+    let removed = network.ask("policy remove d/ --yes").await;
     assert!(removed["success"] == true && network.ask("file list --deleted").await["items"] != json!([]));
-    network.ask("policy set d/ --keep-deleted 0s").await;
+    network.ask("policy set d/ --keep-deleted 0s --yes").await;
     network.until_copies(&gone, 0).await;
     network.end().await;
 }

@@ -1,5 +1,6 @@
 //! Real files on real storage nodes, while things go wrong.
 
+mod budgets;
 mod busy_nodes;
 mod changed_files;
 mod chaos;

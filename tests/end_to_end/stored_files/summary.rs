@@ -48,6 +48,7 @@ async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
     network.until_problem("files_degraded", 3).await;
     let summary = summary_with(&network, "repair_starts_in_seconds").await;
     assert_eq!(summary["files_by_health"], json!({"degraded": 1}));
+    assert_eq!(summary["versions_by_health"], json!({"degraded": 2}));
     assert!(
         (3_400..=3_600).contains(&summary["repair_starts_in_seconds"].as_u64().unwrap()),
         "{summary}"

@@ -100,12 +100,12 @@ def test_operator_manages_people_without_a_shell(page, tmp_path):
         network.start(program, *arguments, "--listen=127.0.0.1:0", ready="Inventory sent")
         assert len(network.command("node", "list")["items"]) == 4
         page.press("Close", "Close", "Policies", "Edit… Ben/")
-        assert page.value("Keep deleted files for").startswith("30d")
+        assert page.value("Keep deleted files for") == ""
         page.fill("Keep deleted files for", "7d")
         page.picture("policy")
         page.press("Show the effect")
         page.shows("Afterwards: quota 2.0 GiB, deleted files kept for 7d")
-        assert network.command("policy", "list")["items"][0]["keep_deleted"].startswith("30d")
+        assert network.command("policy", "list")["items"][0]["keep_deleted"] == ""
         page.press("Apply")
         page.shows("0 B of 2.0 GiB used, deleted files kept for 7d")
         page.picture("policies")

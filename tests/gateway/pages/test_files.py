@@ -224,3 +224,12 @@ def test_folder_of_50000_files_has_few_rows_and_is_sorted_and_searched_as_a_whol
     page.shows("50,000 selected")
     page.fill("Search this folder", "43210")
     page.lists("scan 43210.txt")
+
+
+def test_history_is_shown_with_the_room_that_it_has(page, network, user):
+    wait_for(lambda: network.command("policy", "list")["shared_history_budget"], "the counting of history")
+    network.command("policy", "set", user.folder, "--quota", "400")
+    user.put("mail", b"1" * 300)
+    user.put("mail", b"2" * 300)
+    page.get(user.link)
+    page.shows("History: 300 B of 500 B")

@@ -59,13 +59,11 @@ impl Api {
         self.post(&["cluster", "resize"], &body, RetrySafety::Unsafe)
     }
 
-    /// Applies the responding replica's settings that control how data is kept.
-    pub fn apply_settings(&self) -> ApiCall<'static, Success> {
-        self.post(
-            &["cluster", "apply-settings"],
-            &json!({}),
-            RetrySafety::Idempotent,
-        )
+    /// Applies the responding replica's settings that control how data is kept. `force` confirms a shorter retention.
+    pub fn apply_settings(&self, force: bool) -> ApiCall<'static, Success> {
+        let request = Request::post(["cluster", "apply-settings"], &json!({}), RetrySafety::Idempotent);
+        let request = request.map(|request| request.flag("force", force));
+        ApiCall::new(self, request.map_err(super::unencodable))
     }
 
     /// Compares the rows of all replicas. This needs a long timeout.

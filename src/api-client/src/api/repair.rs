@@ -31,6 +31,15 @@ impl Api {
         Pages::new(self, request)
     }
 
+    /// Like [`Self::check_files`], for kept versions. Healthy ones are only counted.
+    pub fn check_versions(&self, prefix: &str) -> Pages<CheckedFiles> {
+        let request = Request::get(["fsck"])
+            .query("prefix", prefix)
+            .flag("unhealthy", true)
+            .flag("versions", true);
+        Pages::new(self, request)
+    }
+
     /// Explains the state of an item.
     pub fn why<'r>(&self, kind: WhyKind, id: &'r str) -> ApiCall<'r, WhyAnswer> {
         let kind = match kind {

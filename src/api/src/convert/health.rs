@@ -8,7 +8,8 @@ use crate::convert::Convert;
 
 fields!(file: FileHealth => {
     chunks,
-    file_id: file.id,
+    file_id: file.id.public(),
+    version: file.id.parts().1,
     health: file.condition.as_str(),
     affected_chunks: file.affected,
     shared_domain: file.shared_domain.unwrap_or_default(),

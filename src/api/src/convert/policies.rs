@@ -6,7 +6,7 @@ use zephyrfs_core::row::Publicity;
 use zephyrfs_core::units::Millis;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
-use zephyrfs_service::{ChangedPolicy, InvalidField, PolicyDetails, PolicyEffect, ServiceError};
+use zephyrfs_service::{ChangedPolicy, InvalidField, PolicyDetails, PolicyEffect, PolicyList, ServiceError};
 
 use crate::convert::Convert;
 
@@ -76,6 +76,7 @@ fn to_text(span: Millis) -> String {
 
 fields!(effect: PolicyEffect => {
     expiring_files, expiring_current_files, ends_at, is_complete, conversion_traffic, nodes_needed,
+    shortened_versions, shortened_bytes, needs_confirmation,
     bytes_saved: effect.saved,
     bytes_to_copy: effect.to_copy,
     bytes_to_delete: effect.to_delete,
@@ -93,9 +94,15 @@ fields!(policy: PolicyDetails => {
     quota: policy.settings.quota,
     files: policy.usage.0,
     used_bytes: policy.usage.1,
+    history_bytes: policy.history,
+    history_budget: policy.settings.history_budget,
 } for wire::FilePolicy);
 
-fields!(policies: Vec<PolicyDetails> => { items: policies } for wire::ListPoliciesResponse);
+fields!(list: PolicyList => {
+    items,
+    shared_history_bytes: list.shared_history,
+    shared_history_budget: list.shared_budget,
+} for wire::ListPoliciesResponse);
 
 /// Returns the change that removes a policy.
 pub(crate) const fn policy_removal(prefix: String, dry_run: bool) -> wire::SetPolicyRequest {
@@ -105,6 +112,7 @@ pub(crate) const fn policy_removal(prefix: String, dry_run: bool) -> wire::SetPo
         data_shards: Some(0),
         keep_deleted: Some(String::new()),
         quota: Some(0),
+        history_budget: Some(0),
         encryption: Some(String::new()),
         expire_after: Some(String::new()),
         public: Some(String::new()),

@@ -43,6 +43,12 @@ impl Convert<DataSummary> for wire::DataSummary {
             files_by_health: by_health
                 .map(|(health, files)| (health.as_str().to_owned(), *files))
                 .collect(),
+            versions_by_health: summary
+                .versions_by_health
+                .iter()
+                .map(|(health, versions)| (health.as_str().to_owned(), *versions))
+                .collect(),
+            history_bytes: summary.history.to_wire(),
             repair_starts_in_seconds: summary.repair_starts_in.map(seconds),
             repair_ends_in_seconds: summary.repair_ends_in.map(seconds),
             usable_bytes: summary.usable.to_wire(),

@@ -133,7 +133,7 @@ fields!(staged: StagedFile => {
 });
 
 fields!(purged: PurgedVersions => {
-    versions, has_current,
+    versions, bytes, has_current, next_page_token,
     success: true,
     message: "versions purged",
 } for wire::PurgeVersionsResponse);

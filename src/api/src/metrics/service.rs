@@ -156,6 +156,15 @@ fn last_pass(pass: &PassReport, age: Duration, scrape: &mut Scrape) -> Result<()
         [Condition::Degraded, Condition::Unavailable, Condition::Lost]
             .map(|health| ([health.as_str()], files(health))),
     )?;
+    let versions = |health| tally.versions.get(&health).copied().unwrap_or_default() as f64;
+    scrape.gauges(
+        "coordinator_versions_at_risk",
+        "Number of degraded, unavailable and lost versions whose affected chunks no current file has; a lower \
+         bound. Leader only.",
+        ["health"],
+        [Condition::Degraded, Condition::Unavailable, Condition::Lost]
+            .map(|health| ([health.as_str()], versions(health))),
+    )?;
     scrape.gauges(
         "coordinator_chunks_by_copies",
         "Number of chunks by the number of copies on available nodes; 10 means 10 or more. Leader \

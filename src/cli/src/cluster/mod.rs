@@ -80,7 +80,11 @@ pub(crate) enum ClusterAction {
         force: bool,
     },
     /// Apply the responding replica's settings that control how data is kept, without waiting for the others
-    ApplySettings,
+    ApplySettings {
+        /// Continue although existing versions would end earlier
+        #[arg(long)]
+        force: bool,
+    },
     /// Read and compare the rows of all replicas; exit code 2 if they differ [default timeout: 1h]
     Verify,
     /// Change the number of voting replicas
@@ -156,10 +160,10 @@ impl ClusterAction {
                 let render = |response: Success| display::outcome(response.message, default);
                 session.show(api.remove_member(&name), render).await
             }
-            Self::ApplySettings => {
+            Self::ApplySettings { force } => {
                 let default = || "the settings were applied".to_owned();
                 let render = |response: Success| display::outcome(response.message, default);
-                session.show(api.apply_settings(), render).await
+                session.show(api.apply_settings(force), render).await
             }
             Self::Verify => {
                 session.set_default_timeout(Duration::from_hours(1));

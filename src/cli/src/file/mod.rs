@@ -6,6 +6,7 @@ mod exclude_file;
 mod input;
 mod list;
 mod producer;
+mod purge;
 pub(crate) mod report;
 pub(crate) mod rotate;
 pub(crate) mod transfer;
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use zephyrfs_client::{Moment, Outcome, RestoreOptions};
-use zephyrfs_proto::coordinator::{AbortUploadRequest, PurgeVersionsRequest, PurgeVersionsResponse};
+use zephyrfs_proto::coordinator::AbortUploadRequest;
 use zephyrfs_proto::rest::{GetFileInfoResponse, Success};
 
 use crate::arguments::{ClientArgs, WriteArgs};
@@ -72,15 +73,8 @@ pub(crate) enum FileAction {
     },
     /// Restore deleted or replaced files, or return a folder to an earlier moment
     Restore(RestoreArgs),
-    /// Discard the deleted and replaced versions of one file for good; needs an operator
-    Purge {
-        /// File id
-        #[arg(value_parser = values::id)]
-        id: String,
-        /// Change nothing, and count the versions
-        #[arg(long)]
-        dry_run: bool,
-    },
+    /// Discard the deleted and replaced versions of a file or a folder for good; needs an operator
+    Purge(purge::PurgeArgs),
     /// Abort an unfinished upload now instead of letting it expire
     Abort {
         /// File id
@@ -137,7 +131,7 @@ impl FileAction {
             | Self::Restore(RestoreArgs { id, .. })
             | Self::Show { id }
             | Self::Delete { id, .. }
-            | Self::Purge { id, .. }
+            | Self::Purge(purge::PurgeArgs { id, .. })
             | Self::Abort { id, .. } => Some(id),
         }
     }
@@ -159,7 +153,7 @@ impl FileAction {
             Self::Show { id } => session.show(session.api().file_info(&id), render_file).await,
             Self::List(args) => list::run(args, session).await,
             Self::Restore(args) => restore(args, session).await,
-            Self::Purge { id, dry_run } => purge(id, dry_run, session).await,
+            Self::Purge(args) => purge::run(args, session).await,
             Self::Abort { id, upload: None } => {
                 let aborted = session
                     .catalogue()?
@@ -251,27 +245,6 @@ async fn restore(args: RestoreArgs, session: &mut Session<'_>) -> Result<(), Cli
         );
     }
     report::print(session, report::RESTORE, &args.id, args.dry_run, report)
-}
-
-async fn purge(id: String, dry_run: bool, session: &mut Session<'_>) -> Result<(), CliError> {
-    if id.ends_with('/') {
-        return Err(CliError::Local(format!(
-            "{} is a folder; purge each file, or set a policy with --keep-deleted 0s",
-            display::escaped(&id)
-        )));
-    }
-    let name = display::text(&id);
-    let render = |purged: PurgeVersionsResponse| {
-        let verb = if dry_run { "Would purge" } else { "Purged" };
-        let plural = if purged.versions == 1 { "" } else { "s" };
-        let mut text = format!("{verb} {} version{plural} of {name}\n", purged.versions);
-        if purged.has_current {
-            text.push_str("The current file stays. To remove it too, delete it and purge again.\n");
-        }
-        text
-    };
-    let request = PurgeVersionsRequest { file_id: id, dry_run };
-    session.show(session.api().purge_versions(&request), render).await
 }
 
 fn render_file(response: GetFileInfoResponse) -> String {

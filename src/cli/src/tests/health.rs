@@ -20,6 +20,7 @@ fn fsck_reads_all_pages_and_fails_for_unreadable_files() {
         let server = server(&[
             json!({"items": [{"file_id": "p/a", "health": "healthy"}], "next_page_token": "61"}),
             json!({"items": [{"file_id": "p/b", "health": health}]}),
+            json!({"items": []}),
         ]);
         let output = run_against(&server, "table", "fsck p --unhealthy");
         assert_eq!(output.code, code, "{output:?}");
@@ -35,8 +36,33 @@ fn fsck_reads_all_pages_and_fails_for_unreadable_files() {
 #[test]
 fn fsck_of_a_prefix_without_files_fails() {
     for (command, code) in [("fsck fotos", 3), ("fsck", 0)] {
-        let output = run_against(&server(&[json!({"items": []})]), "table", command);
+        let output = run_against(
+            &server(&[json!({"items": []}), json!({"items": []})]),
+            "table",
+            command,
+        );
         assert_eq!(output.code, code, "{output:?}");
+    }
+}
+
+#[test]
+fn fsck_tells_lost_versions_from_current_files() {
+    for (command, code) in [("fsck", 2), ("fsck --current", 0)] {
+        let server = server(&[
+            json!({"items": [{"file_id": "a", "health": "healthy"}]}),
+            json!({"items": [], "omitted": 2, "next_page_token": "61.62"}),
+            json!({"items": [{"file_id": "a", "health": "lost", "version": "c0"}], "omitted": 0}),
+        ]);
+        let output = run_against(&server, "table", command);
+        assert_eq!(output.code, code, "{output:?}");
+        assert!(
+            output.results.contains("Files checked: 1, 1 healthy"),
+            "{output:?}"
+        );
+        let has_versions = output
+            .results
+            .contains("Earlier versions checked: 3, 2 healthy, 1 lost");
+        assert_eq!(has_versions, code == 2, "{output:?}");
     }
 }
 

@@ -63,7 +63,17 @@ impl DiscardFiles {
             let since = idle_since(id, row);
             match (id.stage(), self.lifetimes) {
                 (Stage::Current, Some(lifetimes)) => {
-                    draft.retire(proposal, id, lifetimes.deleted, Fate::Removed)
+                    let uploaded = view.cluster.as_ref().and_then(|cluster| cluster.keep_uploaded);
+                    let keep_for = lifetimes.deleted.max(uploaded.unwrap_or_default());
+                    draft.retire(proposal, id, keep_for, Fate::Removed);
+                }
+                // Forgetting a registered file's version would cut the longer history of uploaded files short.
+                (Stage::Deleted, Some(lifetimes))
+                    if Retention::new(view, lifetimes).end(id, &row.purged()) > Some(context.now) =>
+                {
+                    let version = row.clone();
+                    draft.put_file(id, version.purged());
+                    draft.release(id, &version, since);
                 }
                 (Stage::Deleted, Some(_)) if context.records_history() => {
                     // The next version reveals this gap, so the history of other files need not end here.

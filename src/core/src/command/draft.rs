@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::copies::may_exist_unconfirmed;
-use super::release;
+use super::{budgets, release};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, FileId, RequestId, Stage};
@@ -22,6 +22,8 @@ pub(super) struct Draft<'v> {
     context: &'v Context,
     /// Mutations of rows that no step reads.
     others: Vec<Mutation>,
+    /// The content comes from versions, so no budget for history applies.
+    pub(super) is_restore: bool,
 }
 
 impl<'v> Draft<'v> {
@@ -31,6 +33,7 @@ impl<'v> Draft<'v> {
             view: before.clone(),
             context,
             others: Vec::new(),
+            is_restore: false,
         }
     }
 
@@ -119,7 +122,7 @@ impl<'v> Draft<'v> {
     /// Applies the policies to the changed files, and returns all changes.
     ///
     /// # Errors
-    /// If a file exceeds a quota.
+    /// If a file exceeds a quota or a budget for history.
     pub(super) fn finish(mut self, response: Response) -> Result<Effects, Rejection> {
         let before = self.before;
         let changed: Vec<FileId> = differences(&before.files, &self.view.files)
@@ -144,7 +147,11 @@ impl<'v> Draft<'v> {
                 before.policies.check_encryption(id, row)?;
             }
             self.check_quota(id, &changed)?;
+            budgets::measure(id, before, &mut self.view);
             self.apply_policies(id);
+        }
+        if !self.is_restore && before.policies.counts_history() {
+            budgets::check_writes(&changed, before, &self.view)?;
         }
         let view = &self.view;
         let mut mutations = self.others;
@@ -216,6 +223,7 @@ impl<'v> Draft<'v> {
         for (row, sign) in [(old, -1), (new.as_deref(), 1)] {
             let Some(row) = row else { continue };
             policies.count(&row.policies, row.size, sign);
+            policies.count_history(row, sign);
             if row.policies.stores_like(&AppliedPolicies::default()) {
                 continue;
             }

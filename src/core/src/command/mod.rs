@@ -7,6 +7,7 @@ mod abandon_tasks;
 mod assign_replicas;
 mod assign_verifications;
 mod author;
+mod budgets;
 mod change_named_row;
 mod compose_file;
 mod copies;

@@ -45,6 +45,9 @@ pub struct ChangePolicy {
     /// The way in which the prefix was written. Only a new policy gains the file of its name.
     #[serde(default, rename = "coverage@17")]
     pub coverage: Coverage,
+    /// See [`PolicySettings::history_budget`].
+    #[serde(default, rename = "history_budget@17")]
+    pub history_budget: Option<Option<ByteSize>>,
 }
 
 impl ChangePolicy {
@@ -72,6 +75,7 @@ impl ChangePolicy {
             requires_encryption: self.requires_encryption.unwrap_or(old.requires_encryption),
             public: self.public.unwrap_or(old.public),
             data_shards: self.data_shards.unwrap_or(old.data_shards),
+            history_budget: self.history_budget.unwrap_or(old.history_budget),
             is_lifecycle_rule: self.expire_after.map_or(old.is_lifecycle_rule, |new| {
                 new.is_some() && self.is_lifecycle_rule
             }),
@@ -80,10 +84,14 @@ impl ChangePolicy {
             let prefix = self.prefix.clone();
             return Err(Rejection::PolicyNotFound { prefix });
         }
-        if known.is_none() && policies.0.len() >= MAX_POLICIES {
+        let of_operators = policies.0.len() - usize::from(policies.counts_history());
+        if known.is_none() && of_operators >= MAX_POLICIES && self.prefix != Policies::SHARED_BUDGET {
             return Err(Rejection::TooManyPolicies);
         }
+        let moves_history =
+            policies.counts_history() && row.settings.own_budget().is_some() != old.own_budget().is_some();
         if row.settings.copies != old.copies
+            || moves_history
             || row.settings.data_shards != old.data_shards
             || row.is_removed()
         {
@@ -117,7 +125,7 @@ impl ChangePolicy {
             before.reprieve(
                 stage,
                 &self.prefix,
-                Retention::stored(after).lifetime(stage, &self.prefix),
+                Retention::stored(after).shortest_lifetime(stage, &self.prefix),
                 context.now,
             )
         });

@@ -112,6 +112,9 @@ impl UpdateCluster {
                         ..History::default()
                     });
                 }
+                if context.keeps_uploads_longer() {
+                    row.adopt_retention();
+                }
                 row = row.supervised(cluster_id, context.now);
             }
             Self::RolledBack { seen } => {
@@ -134,10 +137,14 @@ impl UpdateCluster {
             Self::PauseRepair(is_paused) => row.repair.is_paused = *is_paused,
             Self::ThrottleRepair(rate) => row.repair.rate = *rate,
             Self::ChangeSettings(settings) => {
-                if let Some(history) = row.history.as_mut().filter(|_| row.settings.gc_grace.get() == 0) {
+                let kept_nothing = row.keep_uploaded.unwrap_or(row.settings.gc_grace).get() == 0;
+                if let Some(history) = row.history.as_mut().filter(|_| kept_nothing) {
                     history.forgotten_until = context.now;
                 }
                 row.settings = *settings;
+                if context.keeps_uploads_longer() {
+                    row.adopt_retention();
+                }
             }
             Self::FinishRestoration => {
                 row.was_restored = false;

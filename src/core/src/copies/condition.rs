@@ -59,6 +59,11 @@ impl Condition {
         matches!(self, Self::Unavailable | Self::Lost)
     }
 
+    /// Returns true if copies that were stored are missing.
+    pub const fn is_at_risk(self) -> bool {
+        matches!(self, Self::Degraded | Self::Unavailable | Self::Lost)
+    }
+
     /// Returns the name in the APIs and metrics.
     pub const fn as_str(self) -> &'static str {
         match self {

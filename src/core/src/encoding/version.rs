@@ -50,6 +50,9 @@ impl Version {
     /// First version in which every decision passes the [gate](crate::gate), and garbage waits for backups.
     pub const GATE: Self = Self(17);
 
+    /// First version in which history has budgets, and uploaded files have a retention of their own.
+    pub const BUDGETS: Self = Self(17);
+
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(17);
     /// The next version, which only tests support.

@@ -121,7 +121,6 @@ pub(super) fn problems(facts: &Facts<'_>, surviving: &SurvivingBackup) -> Vec<Pr
         problems.push(Problem::of_chunks(
             ProblemKind::SpaceHeldForBackup,
             facts.backups.held_chunks,
-            0,
         ));
     }
     if are_failing {

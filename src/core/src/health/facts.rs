@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::BackupFacts;
+use super::{BackupFacts, HistoryFacts};
 use crate::NodeMap;
 use crate::directory::Directory;
 use crate::engine::FullDisks;
@@ -38,6 +38,8 @@ pub struct Facts<'a> {
     pub full_disks: &'a FullDisks,
     /// The state of backups.
     pub backups: BackupFacts,
+    /// The room that versions take.
+    pub history: &'a HistoryFacts,
     /// The replicas that nodes should know.
     pub directory: &'a Directory,
     /// Nodes that called during a recovery, but were not in its backup.

@@ -14,6 +14,8 @@ use crate::repair::ChunkCounts;
 pub enum CanRead {
     /// Each chunk of each file has a readable copy.
     Yes,
+    /// That holds for current files, but not for all versions.
+    OnlyCurrentFiles,
     /// Some chunks have none.
     No {
         /// Number of these chunks.
@@ -27,6 +29,7 @@ impl CanRead {
     pub(super) const fn grade(&self) -> Grade {
         match self {
             Self::Yes => Grade::Good,
+            Self::OnlyCurrentFiles => Grade::Limited,
             Self::No { .. } => Grade::Bad,
             Self::Unknown(_) => Grade::Unknown,
         }
@@ -215,12 +218,20 @@ pub(super) fn problems(facts: &Facts<'_>) -> Vec<Problem> {
             Condition::Lost => ProblemKind::FilesLost,
         };
         let files = counts.files.get(condition).copied().unwrap_or(0);
-        problems.push(Problem::of_chunks(kind, chunks, files));
+        // Unreadable versions have problems of their own.
+        let versions = match condition {
+            Condition::Degraded => counts.versions.get(condition).copied().unwrap_or(0),
+            _ => 0,
+        };
+        problems.push(Problem {
+            kind,
+            count: chunks,
+            details: Details::Chunks { files, versions },
+        });
     }
     problems.push(Problem::of_chunks(
         ProblemKind::PoorlySpread,
         counts.poorly_spread,
-        0,
     ));
     problems
 }

@@ -8,6 +8,7 @@ mod backups;
 mod directory;
 mod facts;
 mod files;
+mod history;
 mod nodes;
 mod problem;
 mod replicas;
@@ -21,6 +22,7 @@ pub use answer::{Answer, Answers, Caveat, Grade};
 pub use backups::{BackupFacts, SurvivingBackup};
 pub use facts::{Counts, Facts, HealthSettings};
 pub use files::{CanRead, Doubt, MayFail};
+pub use history::HistoryFacts;
 pub use nodes::is_nearly_full;
 pub use problem::{Details, ExpiringCertificate, Problem, ProblemKind, Severity};
 pub use replicas::{ReplicaFacts, ReplicaProblem, replica_problems};
@@ -43,13 +45,17 @@ pub struct Diagnosis {
 /// The answers come from the leader's counts and from placement, so a fault shows in them even if no problem names its cause.
 pub fn diagnose(facts: &Facts<'_>) -> Diagnosis {
     let nodes = nodes::assess(facts);
-    let files = files::assess(facts, &nodes.doubted);
+    let mut files = files::assess(facts, &nodes.doubted);
+    if files.can_read == CanRead::Yes && history::has_unreadable_versions(facts) {
+        files.can_read = CanRead::OnlyCurrentFiles;
+    }
     let uploads = uploads::assess(facts);
     let backup = backups::surviving(facts);
 
     let mut problems = cluster_problems(facts);
     problems.extend(nodes.problems);
     problems.extend(files::problems(facts));
+    problems.extend(history::problems(facts, uploads.problem.as_ref()));
     problems.extend(uploads.problem);
     problems.extend(backups::problems(facts, &backup));
     problems.extend(directory::problems(facts));
@@ -98,7 +104,6 @@ fn cluster_problems(facts: &Facts<'_>) -> Vec<Problem> {
     problems.push(Problem::of_chunks(
         ProblemKind::UnknownChunks,
         facts.unknown_chunks,
-        0,
     ));
     problems
 }

@@ -4,6 +4,7 @@ use super::Space;
 use crate::directory::NodeBehind;
 use crate::evidence::BrokenLink;
 use crate::id::NodeId;
+use crate::units::ByteSize;
 
 /// Urgency of a problem, the highest first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,6 +61,8 @@ problem_kinds! {
     ReplicasDiffer, "replicas_differ", Critical;
     ReplicaDiskFull, "replica_disk_full", Warning;
     HealthUnknown, "health_unknown", Warning;
+    VersionsLost, "versions_lost", Warning;
+    VersionsUnavailable, "versions_unavailable", Warning;
     UnderReplicated, "under_replicated", Warning;
     PoorlySpread, "poorly_spread", Warning;
     RepairPaused, "repair_paused", Warning;
@@ -81,6 +84,9 @@ problem_kinds! {
     NodesFull, "nodes_full", Warning;
     UploadsFail, "uploads_fail", Warning;
     SpaceLow, "space_low", Warning;
+    HistoryTakesSpace, "history_takes_space", Warning;
+    HistoryBudgetFull, "history_budget_full", Warning;
+    SharedHistoryFull, "shared_history_full", Warning;
     DrainsBlocked, "drains_blocked", Warning;
     CertificatesExpire, "certificates_expire", Warning;
     WidePrefixes, "wide_prefixes", Warning;
@@ -100,6 +106,13 @@ problem_kinds! {
     FilesDegraded, "files_degraded", Notice;
     FilesUnconfirmed, "files_unconfirmed", Notice;
     NodesInDoubt, "nodes_in_doubt", Notice;
+}
+
+impl ProblemKind {
+    /// Returns true if the storage nodes are full, or nearly so.
+    pub const fn is_lack_of_space(self) -> bool {
+        matches!(self, Self::NodesFull | Self::SpaceLow)
+    }
 }
 
 /// A condition that needs an operator.
@@ -123,11 +136,14 @@ impl Problem {
         }
     }
 
-    pub(super) const fn of_chunks(kind: ProblemKind, chunks: u64, files: u64) -> Self {
+    pub(super) const fn of_chunks(kind: ProblemKind, chunks: u64) -> Self {
         Self {
             kind,
             count: chunks,
-            details: Details::Chunks { files },
+            details: Details::Chunks {
+                files: 0,
+                versions: 0,
+            },
         }
     }
 }
@@ -141,7 +157,11 @@ pub enum Details {
     Chunks {
         /// Lower bound for the number of their files.
         files: u64,
+        /// The same for versions, if no current file has the chunks.
+        versions: u64,
     },
+    /// Folders, each with the size of its history.
+    Folders(Vec<(String, ByteSize)>),
     /// The affected nodes.
     Nodes(Vec<NodeId>),
     /// The nodes that have not learned a change.

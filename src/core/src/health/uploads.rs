@@ -21,12 +21,15 @@ pub enum CanStore {
     NoNodes,
     /// It depends on the nodes. The first prospect is for the replication factor, the others for the copies that policies ask for.
     Prospects(Vec<Prospect>),
+    /// The nodes have space, but the history of the folders without a quota exceeds their budget.
+    OnlyWithQuota,
 }
 
 impl CanStore {
     pub(super) fn grade(&self) -> Grade {
         match self {
             Self::DatabaseReadOnly | Self::ReplicaDiskFull | Self::NoNodes => Grade::Bad,
+            Self::OnlyWithQuota => Grade::Limited,
             Self::Prospects(prospects) => prospects
                 .iter()
                 .map(Prospect::grade)
@@ -163,6 +166,12 @@ pub(super) fn assess(facts: &Facts<'_>) -> UploadFindings {
     } else if registered(facts.nodes).next().is_none() {
         problem = None;
         CanStore::NoNodes
+    } else if facts.history.is_shared_budget_exceeded
+        && prospects
+            .iter()
+            .all(|prospect| prospect.grade() <= Grade::Limited)
+    {
+        CanStore::OnlyWithQuota
     } else {
         CanStore::Prospects(prospects)
     };

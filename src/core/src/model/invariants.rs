@@ -143,6 +143,14 @@ impl<'a> RowLookup<'a> {
             if counted != (policy.files, policy.bytes) {
                 return Err(format!("{policy:?} has these files and bytes: {counted:?}"));
             }
+            let history = self
+                .files
+                .values()
+                .filter(|file| file.policies.history_in.contains(&policy.id))
+                .fold(0, |bytes, file| file.history_size().get().wrapping_add(bytes));
+            if history != policy.history_bytes {
+                return Err(format!("{policy:?} has versions of {history} bytes"));
+            }
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::domain::LEVELS;
+use super::headroom::Headroom;
 use super::topology::Leaf;
 use super::{Candidate, Exclusion, PlacementPolicy, PlanNodes, Purpose, Topology};
 use crate::id::NodeId;
@@ -99,6 +100,21 @@ pub fn usable_capacity(nodes: &[Candidate], copies: usize) -> ByteSize {
             .collect(),
         copies,
     ))
+}
+
+/// Returns the budget that the folders without a quota share for their history: half of the files that the empty network would take.
+///
+/// Nodes count while they are away, so that an outage refuses no writes. `None` if no node takes uploads.
+pub fn shared_history_budget(nodes: &[Candidate], copies: usize) -> Option<ByteSize> {
+    let members = nodes
+        .iter()
+        .filter(|node| node.kind.takes_uploads() && node.unfit != Some(Exclusion::Removed));
+    let space_if_empty = |node: &Candidate| {
+        Headroom::new(node.capacity, ByteSize::ZERO, node.capacity).until_full(Purpose::New)
+    };
+    let spaces = members.map(space_if_empty).filter(|space| *space > 0);
+    let budget = fit(spaces.collect(), copies) / 2;
+    (budget > 0).then_some(ByteSize::new(budget))
 }
 
 /// A node or domain takes one copy of a chunk, so the smaller ones must hold the copies that the largest ones do not.

@@ -29,7 +29,7 @@ mod tolerance;
 mod topology;
 
 pub use candidate::{Candidate, Exclusion};
-pub use capacity::{Room, lacks_room, usable_capacity};
+pub use capacity::{Room, lacks_room, shared_history_budget, usable_capacity};
 pub use copies::CopyRequest;
 pub use domain::DomainPath;
 pub use explain::explain;

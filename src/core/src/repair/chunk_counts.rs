@@ -26,9 +26,9 @@ pub struct ChunkCounts {
     pub awaiting_nodes: u64,
     /// Chunks without a confirmed copy: the client may not have delivered the first one yet.
     pub unconfirmed: u64,
-    /// Under-replicated chunks without a reachable copy.
+    /// Under-replicated chunks of current files without a reachable copy.
     pub without_source: u64,
-    /// Chunks by condition.
+    /// Chunks by condition, without the unreadable ones of `history_chunks`.
     pub by_condition: BTreeMap<Condition, u64>,
     /// Degraded, unavailable and lost files, by their worst chunk. A shared chunk counts only for its home, and a
     /// degraded one only if that is a current file.
@@ -43,6 +43,10 @@ pub struct ChunkCounts {
     pub poorly_spread: u64,
     /// Those of `without_source` that a read-only disk may still serve.
     pub maybe_readable: u64,
+    /// Degraded, unavailable and lost chunks that only versions need.
+    pub history_chunks: BTreeMap<Condition, u64>,
+    /// Like `files`, for the versions with these chunks.
+    pub versions: BTreeMap<Condition, u64>,
 }
 
 /// Pending work of one class.
@@ -67,6 +71,8 @@ pub struct ChunkSummary {
     pub(super) spread: Option<Spread>,
     pub(super) is_poorly_spread: bool,
     pub(super) may_be_readable: bool,
+    /// Only versions need the chunk, and it is degraded or unreadable.
+    pub(super) is_history_at_risk: bool,
     /// Desired number of copies, if a drain waits for some of them.
     pub(super) drain_needs: Option<u8>,
     /// Class, size and start of the pending work.
@@ -84,6 +90,7 @@ impl ChunkSummary {
         spread: None,
         is_poorly_spread: false,
         may_be_readable: false,
+        is_history_at_risk: false,
         drain_needs: None,
         pending: None,
         bytes: ByteSize::ZERO,
@@ -115,18 +122,28 @@ pub(super) fn adjust<K: Ord + Copy>(counts: &mut BTreeMap<K, u64>, key: K, chang
 impl ChunkCounts {
     /// Adds a number of equal chunks, or subtracts them. Subtracting does not correct [`PendingWork::oldest`].
     pub(super) fn count(&mut self, summary: &ChunkSummary, chunks: i64) {
+        // Such a chunk has problems of its own, so that deleting a lost file ends the alert about files.
+        let is_unreadable_history = summary.is_history_at_risk && summary.condition.is_unreadable();
         for (count, applies) in [
             (&mut self.chunks, true),
             (&mut self.poorly_spread, summary.is_poorly_spread),
             (&mut self.maybe_readable, summary.may_be_readable),
             (&mut self.awaiting_nodes, summary.awaits_node),
             (&mut self.unconfirmed, summary.condition == Condition::Unconfirmed),
-            (&mut self.without_source, summary.condition.is_unreadable()),
+            (
+                &mut self.without_source,
+                summary.condition.is_unreadable() && !is_unreadable_history,
+            ),
         ] {
             *count = count.saturating_add_signed(chunks * i64::from(applies));
         }
         adjust(&mut self.by_copies, summary.copies.into(), chunks);
-        adjust(&mut self.by_condition, summary.condition, chunks);
+        if !is_unreadable_history {
+            adjust(&mut self.by_condition, summary.condition, chunks);
+        }
+        if summary.is_history_at_risk {
+            adjust(&mut self.history_chunks, summary.condition, chunks);
+        }
         self.count_spread(summary.spread, chunks);
         if let Some(wanted) = summary.drain_needs {
             adjust(&mut self.draining_by_wanted, wanted, chunks);
@@ -160,6 +177,9 @@ impl ChunkCounts {
         }
         for (condition, chunks) in &other.by_condition {
             *self.by_condition.entry(*condition).or_default() += chunks;
+        }
+        for (condition, chunks) in &other.history_chunks {
+            *self.history_chunks.entry(*condition).or_default() += chunks;
         }
         for (wanted, chunks) in &other.draining_by_wanted {
             *self.draining_by_wanted.entry(*wanted).or_default() += chunks;

@@ -118,8 +118,8 @@ impl HealthCounts {
         if has_room && is_unconfirmed {
             self.unconfirmed.insert(chunk, is_current);
         } else if has_room {
-            // Uploads and deleted versions are not among the files, but unreadable data must not be overlooked.
-            let counts = is_current || summary.condition.is_unreadable();
+            // Uploads are not among the files, but unreadable data must not be overlooked.
+            let counts = is_current || summary.is_history_at_risk || summary.condition.is_unreadable();
             let record = Record {
                 summary,
                 file: NonZeroU64::new(key(file.as_str())).filter(|_| counts),
@@ -221,9 +221,12 @@ impl HealthCounts {
             .untracked
             .by_condition
             .keys()
-            .filter(|condition| affects_file(**condition))
+            .filter(|condition| condition.is_at_risk())
         {
             counts.files.entry(*condition).or_insert(1);
+        }
+        for condition in self.untracked.history_chunks.keys() {
+            counts.versions.entry(*condition).or_insert(1);
         }
         counts.count(&ChunkSummary::UNCONFIRMED, self.unconfirmed.len() as i64);
         counts.count_spread(Some(Spread::NONE), self.unconfirmed.in_files() as i64);
@@ -234,29 +237,30 @@ impl HealthCounts {
     }
 }
 
-fn affects_file(condition: Condition) -> bool {
-    condition == Condition::Degraded || condition.is_unreadable()
-}
-
 impl Sums {
     fn count(&mut self, Record { summary, file, .. }: &Record, change: i64) {
         self.counts.count(summary, change);
         if let Some((class, since)) = summary.pending.zip(summary.since) {
             adjust(&mut self.by_age, (class, since.as_millis() / 1_000), change);
         }
-        if let Some(file) = file.filter(|_| affects_file(summary.condition)) {
-            self.count_file(file.get(), -1);
+        if let Some(file) = file.filter(|_| summary.condition.is_at_risk()) {
+            self.count_file(file.get(), summary.is_history_at_risk, -1);
             adjust(&mut self.by_file, (file.get(), summary.condition), change);
-            self.count_file(file.get(), 1);
+            self.count_file(file.get(), summary.is_history_at_risk, 1);
         }
     }
 
-    fn count_file(&mut self, file: u64, change: i64) {
+    fn count_file(&mut self, file: u64, is_version: bool, change: i64) {
+        let counts = if is_version {
+            &mut self.counts.versions
+        } else {
+            &mut self.counts.files
+        };
         let mut conditions = self
             .by_file
             .range((file, Condition::Healthy)..=(file, Condition::Lost));
         if let Some(((_, worst), _)) = conditions.next_back() {
-            adjust(&mut self.counts.files, *worst, change);
+            adjust(counts, *worst, change);
         }
     }
 }
@@ -264,7 +268,7 @@ impl Sums {
 #[cfg(test)]
 mod tests {
     use super::Condition::{Degraded, Healthy, Lost};
-    use super::{ChunkSummary, Condition, HealthCounts, RECORD_BYTES};
+    use super::{ChunkSummary, Condition, FileId, HealthCounts, RECORD_BYTES, Stage};
 
     fn record(health_counts: &mut HealthCounts, chunk: &str, condition: Condition, is_pass: bool) {
         health_counts.record(
@@ -290,6 +294,22 @@ mod tests {
         assert_eq!(health_counts.counts(5).files, [(Degraded, 1)].into());
         health_counts.forget(&"a".into());
         assert_eq!(health_counts.counts(5), HealthCounts::new(3, 1 << 20).counts(5));
+    }
+
+    #[test]
+    fn versions_are_counted_apart_from_current_files() {
+        let mut health_counts = HealthCounts::new(3, 1 << 20);
+        record(&mut health_counts, "a", Lost, false);
+        let version = FileId::from("f").staged(Stage::Deleted, "1");
+        for (chunk, condition) in [("a", Lost), ("b", Degraded)] {
+            let mut summary = ChunkSummary::new(1, condition);
+            summary.is_history_at_risk = true;
+            health_counts.record(&chunk.into(), &version, summary, false);
+        }
+        let counts = health_counts.counts(2);
+        assert_eq!(counts.versions, [(Lost, 1)].into());
+        assert_eq!(counts.history_chunks, [(Degraded, 1), (Lost, 1)].into());
+        assert_eq!((counts.files.len(), counts.without_source), (0, 0));
     }
 
     #[test]

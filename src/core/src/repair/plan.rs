@@ -449,15 +449,17 @@ impl<N: NodeLookup> Planner<'_, N> {
 
     fn summarize(&mut self, id: &ChunkId, row: &ChunkRow, health: &ChunkHealth) {
         let summary = &mut self.finding.summary;
+        let is_history = row.stage() == Some(Stage::Deleted);
         let condition = match Condition::of(row, self.round.nodes, self.round.policy.wanted) {
-            // No reader relies on an upload or a deleted file, and deleting a lost file has to end its alert.
-            condition if condition.is_unreadable() && row.stage() != Some(Stage::Current) => {
+            // No reader relies on an upload.
+            condition if condition.is_unreadable() && row.stage() != Some(Stage::Current) && !is_history => {
                 Condition::Unconfirmed
             }
             condition => condition,
         };
         let available = row.strength_on(&health.available);
         *summary = ChunkSummary::new(available, condition);
+        summary.is_history_at_risk = is_history && condition.is_at_risk();
         if row.stage() == Some(Stage::Current) {
             let RepairRound {
                 nodes,

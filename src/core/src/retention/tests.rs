@@ -4,7 +4,7 @@ use crate::command::{
 };
 use crate::encoding::Version;
 use crate::id::{FileId, Stage};
-use crate::row::DataSettings;
+use crate::row::{DataSettings, Fate};
 use crate::testing::{NewFile, World, locations};
 use crate::units::{Millis, Timestamp};
 use crate::{ReadSet, View};
@@ -182,4 +182,52 @@ fn renewed_file_keeps_its_reprieve() {
     files.put("d/f");
     assert_eq!(files.after(59), [Stage::Current]);
     assert_eq!(files.after(2), [Stage::Deleted]);
+}
+
+#[test]
+fn retention_is_a_month_unless_the_configuration_has_chosen_another_time() {
+    for (gc_grace, keep_deleted, expected) in [
+        (60, None, 30 * 24 * 60),
+        (120, None, 120),
+        (0, None, 0),
+        (60, Some(60), 60),
+        (0, Some(500), 500),
+    ] {
+        let settings = DataSettings {
+            gc_grace: minutes(gc_grace),
+            keep_deleted: keep_deleted.map(minutes),
+            ..DataSettings::default()
+        };
+        assert_eq!(settings.retention(), minutes(expected));
+    }
+}
+
+#[test]
+fn registered_version_ends_early_without_cutting_the_history_of_uploads() {
+    let mut files = Files::new(Version::NEWEST);
+    let settings = DataSettings {
+        gc_grace: GRACE,
+        keep_deleted: Some(minutes(30)),
+        ..DataSettings::default()
+    };
+    let change = Command::UpdateCluster(UpdateCluster::ChangeSettings(settings));
+    files.0.apply(change).unwrap();
+    let start = files.start("");
+    files.0.advance(Millis::new(1));
+    files.put_and_delete("uploaded");
+    files.put("registered");
+    let of_node = NewFile::new("registered", ["registered"]).with(|file| file.owner = Some("n1".into()));
+    files.0.apply(of_node.on(["n1"])).unwrap();
+    let deletion = DeleteFile {
+        file: "registered".into(),
+        keep_for: GRACE,
+    };
+    files.0.apply(Command::DeleteFile(deletion)).unwrap();
+
+    files.after(29);
+    let rows = files.0.model().files().values();
+    let fates: Vec<_> = rows.map(|row| row.provenance.fate).collect();
+    assert_eq!(fates, [Fate::Purged, Fate::Removed]);
+    assert_eq!(files.start(""), start);
+    assert_eq!(files.after(2), []);
 }

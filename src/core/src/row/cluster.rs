@@ -11,6 +11,9 @@ const MAX_PAUSE: Millis = Millis::new(12_000);
 const MIN_GAP: Millis = Millis::new(5_000);
 /// Number of pauses that are remembered.
 const MAX_GAPS: usize = 16;
+/// Value of `gc_grace` in the sample configuration.
+const DEFAULT_GC_GRACE: Millis = Millis::from_seconds(3_600);
+const DEFAULT_RETENTION: Millis = Millis::from_seconds(30 * 24 * 3_600);
 
 /// State of the whole cluster that decides about deletions. The leader updates it every few seconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +66,9 @@ pub struct ClusterRow {
     /// has no place for such a backup.
     #[serde(default, rename = "backed_up_at@17")]
     pub backed_up_at: Option<Timestamp>,
+    /// [`DataSettings::retention`], once the rules follow it; `None` while it is `gc_grace`.
+    #[serde(default, rename = "keep_uploaded@17")]
+    pub keep_uploaded: Option<Millis>,
 }
 
 /// Limits of an operator on repair.
@@ -85,9 +91,31 @@ pub struct DataSettings {
     pub quarantine: Millis,
     /// Time for which an over-replicated chunk keeps its extra copies.
     pub trim_after: Millis,
+    /// Retention that the configuration names; see [`Self::retention`].
+    #[serde(default, rename = "keep_deleted@17")]
+    pub keep_deleted: Option<Millis>,
+}
+
+impl DataSettings {
+    /// Returns the time for which versions are kept unless a policy sets one.
+    ///
+    /// `gc_grace` used to be that time, so it still is for those who have changed it.
+    pub fn retention(&self) -> Millis {
+        match self.keep_deleted {
+            Some(chosen) => chosen,
+            None if self.gc_grace == DEFAULT_GC_GRACE => DEFAULT_RETENTION,
+            None => self.gc_grace,
+        }
+    }
 }
 
 impl ClusterRow {
+    /// Lets the versions of uploaded files follow [`DataSettings::retention`].
+    pub fn adopt_retention(&mut self) {
+        let retention = self.settings.retention();
+        self.keep_uploaded = (retention != self.settings.gc_grace).then_some(retention);
+    }
+
     /// Row of a state that was imported, or that has lost changes.
     #[must_use]
     pub fn restored(self) -> Self {

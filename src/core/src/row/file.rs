@@ -69,6 +69,12 @@ pub struct Provenance {
     /// Otherwise 0. Unlike the folder's id, this stays true after a rename.
     #[serde(default, rename = "deleted_levels@17")]
     pub deleted_levels: u32,
+    /// See [`FileRow::is_uploaded`].
+    #[serde(default, rename = "is_uploaded@17")]
+    pub is_uploaded: bool,
+    /// Of a version: the bytes with which it counts as history. `None` until they are measured.
+    #[serde(default, rename = "history_bytes@17")]
+    pub history_bytes: Option<ByteSize>,
 }
 
 /// The id that a file had before a move.
@@ -155,6 +161,21 @@ impl FileRow {
     /// Returns the time since when the id has named a file without interruption. It reveals predecessors that are no longer kept.
     pub fn named_since(&self) -> Timestamp {
         self.provenance.named_since.unwrap_or(self.current_since())
+    }
+
+    /// Returns false for a file that a storage node has only registered, as in the previous server's protocol.
+    ///
+    /// Rows from before data version 17 have no mark, so any doubt counts for an upload.
+    pub const fn is_uploaded(&self) -> bool {
+        self.provenance.is_uploaded
+            || self.owner.is_none()
+            || self.attributes.is_some()
+            || self.metadata.is_some()
+    }
+
+    /// Returns the bytes that a version takes as history, or its whole size if they are not measured yet.
+    pub fn history_size(&self) -> ByteSize {
+        self.provenance.history_bytes.unwrap_or(self.size)
     }
 
     /// Identifies the list of chunks. Unlike the hash, no author can choose it. Only the id of a single chunk looks like a hash.

@@ -7,6 +7,7 @@ pub mod capability;
 
 mod announcement;
 mod beat;
+mod budget;
 mod chunk;
 mod chunk_size;
 mod cluster;
@@ -40,6 +41,8 @@ use serde::{Deserialize, Serialize};
 pub use crate::status::{NodeStatus, ParseStatusError};
 pub use announcement::{Announcement, AnnouncementRow};
 pub use beat::{HeartbeatRow, NodeStats};
+pub(crate) use budget::Growth;
+pub use budget::HistoryBudget;
 pub use capability::{DiskFault, NodeKind};
 pub use chunk::{ChunkCopy, ChunkRow, CopyState};
 pub use cluster::{ClusterRow, DataSettings, RepairControl};

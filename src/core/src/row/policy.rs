@@ -37,6 +37,9 @@ pub struct PolicySettings {
     /// Number of shards that restore a large chunk; 1 for whole copies.
     #[serde(default, rename = "data_shards@16")]
     pub data_shards: Option<u8>,
+    /// Room for versions, besides what the current files leave of the quota. By default it equals the quota.
+    #[serde(default, rename = "history_budget@17")]
+    pub history_budget: Option<ByteSize>,
 }
 
 /// The files that everybody may read, from the fewest to the most.
@@ -114,6 +117,9 @@ pub struct PolicyRow {
     /// The way in which its prefix was written.
     #[serde(default, rename = "coverage@17")]
     pub coverage: Coverage,
+    /// Size of the versions that name this policy in [`AppliedPolicies::history_in`]. It wraps around like `bytes`.
+    #[serde(default, rename = "history_bytes@17")]
+    pub history_bytes: u64,
 }
 
 /// The ids that a policy covers. Each policy covers those that start with its prefix.
@@ -149,6 +155,9 @@ pub struct AppliedPolicies {
     /// Number of data shards that the rows of its chunks record for it; `None` for whole copies.
     #[serde(default, rename = "data_shards@16")]
     pub data_shards: Option<u8>,
+    /// Of a version: the policies whose history includes it.
+    #[serde(default, rename = "history_in@17")]
+    pub history_in: Vec<RequestId>,
 }
 
 impl AppliedPolicies {
@@ -180,6 +189,7 @@ impl PolicyRow {
             forgotten_until: Timestamp::EPOCH,
             version_reprieve: None,
             file_reprieve: None,
+            history_bytes: 0,
             coverage: Coverage::Start,
             ignores_form: false,
         }
@@ -243,6 +253,9 @@ impl Policies {
         }
         let has_quota = |(_, row): &(&String, &PolicyRow)| row.settings.quota.is_some();
         let mut selected = covering.clone();
+        if !reads.file_policies.is_empty() {
+            selected.extend(self.0.get_key_value(Self::SHARED_BUDGET));
+        }
         for (outer, row) in covering.into_iter().filter(has_quota) {
             if row.ignores_form {
                 let quotas = self.0.iter().filter(has_quota);
@@ -313,7 +326,8 @@ impl Policies {
     /// Returns the policies whose prefixes have this start, in either spelling.
     pub(crate) fn below<'p>(&'p self, start: &'p str) -> impl Iterator<Item = (&'p String, &'p PolicyRow)> {
         let start = without_slash(start);
-        self.0.iter().filter(move |(prefix, row)| {
+        let of_files = self.0.iter().filter(|(prefix, _)| *prefix != Self::SHARED_BUDGET);
+        of_files.filter(move |(prefix, row)| {
             let prefix = without_slash(prefix);
             prefix.starts_with(start) || row.compared(prefix).starts_with(&*row.compared(start))
         })
@@ -427,6 +441,7 @@ impl Policies {
                 .of(file)
                 .find_map(|(_, row)| row.settings.data_shards)
                 .filter(|data| *data > 1),
+            history_in: self.history_counters(file),
         }
     }
 

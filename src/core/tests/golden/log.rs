@@ -153,6 +153,7 @@ golden!(commands, "command", Command {
             gc_grace: Millis::new(3_600_000),
             quarantine: Millis::new(86_400_000),
             trim_after: Millis::new(900_000),
+            keep_deleted: None,
         },
     }),
     Command::StartDeletions(_) => Command::StartDeletions(StartDeletions {
@@ -232,6 +233,7 @@ golden!(commands, "command", Command {
         is_lifecycle_rule: false,
         coverage: zephyrfs_core::row::Coverage::Start,
         data_shards: None,
+        history_budget: None,
     }),
     Command::ApplyPolicies(_) => Command::ApplyPolicies(ApplyPolicies {
         files: vec![file_id()],
@@ -452,6 +454,12 @@ golden!(rejections, "rejection", Rejection {
     Rejection::NeedsOperator { .. } => Rejection::NeedsOperator { node: node("n"), reason: "r".into() },
     Rejection::LinkFull => Rejection::LinkFull,
     Rejection::Protected { .. } => Rejection::Protected { subject: "file f".to_owned() },
+    Rejection::HistoryFull { .. } => Rejection::HistoryFull {
+        prefix: Some("p".to_owned()),
+        history: ByteSize::new(3),
+        room: ByteSize::new(2),
+        growth: ByteSize::new(4),
+    },
 });
 
 #[test]

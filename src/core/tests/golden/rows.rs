@@ -274,6 +274,7 @@ fn rows_with_content_of_version_10() {
             copies: Some(4),
             counted_in: vec![request()],
             data_shards: None,
+            history_in: Vec::new(),
         },
     };
     let chunk = ChunkRow {

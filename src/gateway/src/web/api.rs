@@ -141,13 +141,15 @@ async fn policy_changes(State(gateway): State<Arc<Gateway>>, request: Parts) -> 
 async fn account(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
     let files = own_files(&gateway, &request)?;
     let caller = files.look_up(files.api().caller()).await?;
-    let policies = files.look_up(files.api().policies()).await?.items;
+    let policies = files.look_up(files.api().policies()).await?;
     let describe = |policy: FilePolicy| {
         json!({
             "prefix": policy.prefix.trim_start_matches('/'),
             "includes_file": policy.includes_file,
             "quota": policy.quota,
             "used": policy.used_bytes,
+            "history": policy.history_bytes,
+            "history_budget": policy.history_budget,
             "keep_deleted": duration::parse(&policy.keep_deleted).map(|span| span.as_secs()),
         })
     };
@@ -157,7 +159,9 @@ async fn account(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<
         "writable": caller.writable,
         "named_files": caller.named_files,
         "keep_deleted": caller.keep_deleted_seconds,
-        "policies": Vec::from_iter(policies.into_iter().map(describe)),
+        "policies": Vec::from_iter(policies.items.into_iter().map(describe)),
+        "shared_history": policies.shared_history_bytes,
+        "shared_history_budget": policies.shared_history_budget,
         "has_access_keys": gateway.has_key_file,
         // The clock of a browser may be wrong.
         "now": chrono::Utc::now().timestamp(),

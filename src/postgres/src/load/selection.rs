@@ -328,6 +328,7 @@ impl Selection {
     }
 
     /// For files, this selects all policies below those that may cover them: only a decoded row shows if it has a quota.
+    /// `chr(1)` is the row of the shared budget for history.
     fn policies(&mut self, reads: &ReadSet) -> Result<(), StoreError> {
         if !reads.policies && reads.file_policies.is_empty() {
             return Ok(());
@@ -346,7 +347,7 @@ impl Selection {
             let has_other_forms = !lines.is_ascii();
             let lines = self.bind(lines)?;
             sql += &format!(
-                " WHERE ltrim(prefix, '/') ^@ ANY(ARRAY(\
+                " WHERE prefix = chr(1) OR ltrim(prefix, '/') ^@ ANY(ARRAY(\
                  SELECT ltrim(prefix, '/') FROM policies WHERE strpos({lines}, chr(10) || ltrim(prefix, '/')) > 0))"
             );
             // Only the rules compare Unicode forms, because the tables of the server may differ.

@@ -8,13 +8,13 @@ use futures::future::join_all;
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
 use sqlx::{Connection as _, PgConnection};
-use zephyrfs_core::command::DeleteFile;
+use zephyrfs_core::command::{ChangePolicy, DeleteFile};
 use zephyrfs_core::engine::{Engine, EngineError};
 use zephyrfs_core::event::{Change, ChunkChanged, FileChanged, TaskChanged};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, TaskId};
 use zephyrfs_core::model::invariants;
-use zephyrfs_core::row::{ChunkCopy, Row};
-use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_core::row::{ChunkCopy, Policies, Row};
+use zephyrfs_core::units::{AppliedIndex, ByteSize, Millis};
 use zephyrfs_core::{Command, Mutation, Proposal, ReadSet, Rejection, Totals};
 use zephyrfs_testkit::conformance::sequences;
 use zephyrfs_testkit::dumps::dumped_rows;
@@ -274,6 +274,52 @@ async fn instances_share_quotas_exactly_and_conflict_only_at_their_end() {
         sql("quotas", "SELECT count(*) FROM files WHERE file_id LIKE 'a/b/%'"),
         "230"
     );
+    invariants::check(&rows(&engines[1]).await.1).unwrap();
+    join_all(engines.iter().map(|engine| engine.stop())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn instances_share_budgets_for_history_exactly() {
+    let url = database("budgets");
+    let engines = [start(&url, "one").await, start(&url, "other").await];
+    register_nodes(&engines[0]).await;
+    let shared = ChangePolicy {
+        prefix: Policies::SHARED_BUDGET.to_owned(),
+        history_budget: Some(Some(ByteSize::new(15 << 22))),
+        ..ChangePolicy::default()
+    };
+    let shared = proposal(Command::ChangePolicy(shared));
+    engines[0].execute(shared, MAX_WAIT).await.unwrap();
+    set_quota(&engines[0], "a/", 20 << 22).await;
+    let write = async |number: usize, round: usize| {
+        let id = format!("{}{number}", ["a/", "b/"][number / 20]);
+        let content = format!("{id}-{round}");
+        let mut registration = file(&content, 1);
+        if let Command::RegisterFile(command) = &mut registration.command {
+            command.file = id.into();
+            command.keep_for = Millis::from_seconds(1_000);
+        }
+        let engine = &engines[number % 2];
+        match engine.execute(registration, MAX_WAIT).await {
+            Ok(_) => engine
+                .execute(confirmation("n1", &content), MAX_WAIT)
+                .await
+                .map(|_| 1)
+                .unwrap(),
+            Err(EngineError::Rejected {
+                rejection: Rejection::HistoryFull { .. },
+                ..
+            }) => 0,
+            Err(error) => panic!("{error}"),
+        }
+    };
+    let mut accepted = Vec::new();
+    for round in 0..3 {
+        let results = join_all((0..40).map(|number| write(number, round))).await;
+        accepted.push([&results[..20], &results[20..]].map(|results| results.iter().sum::<i32>()));
+    }
+    assert_eq!(accepted, [[20, 20], [20, 15], [0, 0]]);
     invariants::check(&rows(&engines[1]).await.1).unwrap();
     join_all(engines.iter().map(|engine| engine.stop())).await;
 }

@@ -194,6 +194,7 @@ async fn statements_read_few_rows_of_large_tables() {
         coverage: zephyrfs_core::row::Coverage::Start,
         quota: Some(None),
         data_shards: None,
+        history_budget: None,
     };
     engine
         .execute(proposal(Command::ChangePolicy(no_quota)), MAX_WAIT)

@@ -1,13 +1,13 @@
 //! Writes policies. Every file below one changes its usage, so writers add their differences instead of replacing the row.
 
-use zephyrfs_core::row::PolicyRow;
+use zephyrfs_core::row::{Policies, PolicyRow};
 
 use super::plan::{Rows, deleted, written};
 use crate::error::StoreError;
 use crate::load::Loaded;
 use crate::row_versions::{Lock, Versioned};
 use crate::statement::{Statement, WriteMode};
-use crate::tables::policies::{self, AddedUsage};
+use crate::tables::policies::{self, AddedHistory, AddedUsage};
 
 pub(super) fn write_policies(
     statement: &mut Statement,
@@ -23,6 +23,7 @@ pub(super) fn write_policies(
         .0
         .extend(updated.iter().map(|&(prefix, row)| (prefix.clone(), row.clone())));
     let (mut replaced, mut additions) = (Vec::new(), Vec::new());
+    let mut history_additions = Vec::new();
     // A file that moves out of an inner quota uses up the outer one, although the row of that stays the same.
     let is_affected = |outer: &str| {
         updated.iter().any(|(prefix, _)| {
@@ -51,8 +52,13 @@ pub(super) fn write_policies(
                 files: new.files.wrapping_sub(old.files).cast_signed(),
                 bytes: i128::from(new.bytes) - i128::from(old.bytes),
                 charged: is - was,
+                history: AddedHistory::default(),
             };
             additions.push((prefix.as_str(), more, limit));
+        }
+        if let Some((more, limit)) = history_addition(prefix, (before, &after), added.history) {
+            row.history_bytes = old.history_bytes;
+            history_additions.push((prefix.as_str(), more, limit));
         }
         if row != *old {
             added.count(&mut row, -1);
@@ -65,7 +71,8 @@ pub(super) fn write_policies(
         Lock::Exclusive,
         rows.keys()
             .map(String::as_str)
-            .chain(additions.iter().map(|(prefix, ..)| *prefix)),
+            .chain(additions.iter().map(|(prefix, ..)| *prefix))
+            .chain(history_additions.iter().map(|(prefix, ..)| *prefix)),
     )?;
     policies::put(
         statement,
@@ -75,5 +82,35 @@ pub(super) fn write_policies(
     let replaced: Vec<_> = replaced.iter().map(|(prefix, row)| (*prefix, row)).collect();
     policies::put(statement, &replaced, WriteMode::Update)?;
     policies::add_usage(statement, &additions)?;
+    policies::add_history(statement, &history_additions)?;
     policies::delete(statement, &deleted(rows, &before.0))
+}
+
+/// Returns what a write adds to the history of a policy and to the use of its budget, and the limit for that use.
+fn history_addition(
+    prefix: &str,
+    (before, after): (&Policies, &Policies),
+    loaded: AddedHistory,
+) -> Option<(AddedHistory, Option<i128>)> {
+    if !before.counts_history() {
+        return None;
+    }
+    let history = |policies: &Policies| Some(i128::from(policies.0.get(prefix)?.history_bytes));
+    let used = |policies: &Policies| {
+        policies
+            .budget(prefix)
+            .map_or(0, |budget| i128::from(budget.used.get()))
+    };
+    let (was, is) = (used(before), used(after));
+    let more = AddedHistory {
+        bytes: history(after)? - history(before)?,
+        charged: is - was,
+    };
+    // As with quotas, others may use the same room meanwhile, and what exceeds the limit is exempt from it.
+    let limit = after
+        .budget(prefix)
+        .map(|budget| i128::from(budget.limit.get()))
+        .filter(|limit| was < is && is <= *limit)
+        .map(|limit| loaded.charged + limit - was);
+    (more.bytes != 0 || more.charged != 0).then_some((more, limit))
 }

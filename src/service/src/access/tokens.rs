@@ -197,7 +197,7 @@ impl Access {
             writable,
             named_files,
             is_operator: !scope.prefixes_with(Permission::Operate).is_empty(),
-            keep_deleted_seconds: self.base.settings().gc_grace.as_secs(),
+            keep_deleted_seconds: self.base.settings().retention().get() / 1_000,
             file_manager_url: String::new(),
         }
     }

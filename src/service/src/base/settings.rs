@@ -8,8 +8,8 @@ use zephyrfs_core::row::DataSettings;
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{placement, repair};
 use zephyrfs_runtime::section;
-use zephyrfs_runtime::settings::default;
-use zephyrfs_runtime::settings::kind::{DAY, Kind, MINUTE, MONTH, bytes, count, duration, ms};
+use zephyrfs_runtime::settings::kind::{DAY, Kind, MINUTE, MONTH, YEARS, bytes, count, duration, ms};
+use zephyrfs_runtime::settings::{default, optional};
 
 section! {
     /// Settings of the service, filled from the configuration by `app`.
@@ -38,8 +38,10 @@ section! {
         repair_delay_last: Duration = default("1m", duration(ms(0), MONTH)),
         /// longest time for which repair waits for a node that sleeps, has announced a pause, or has used up its monthly traffic
         max_away: Duration = default("7d", duration(ms(0), MONTH)),
-        /// time that an unreferenced chunk is kept before nodes delete it, and that a deleted file can be restored unless a policy overrides it
+        /// time that an unreferenced chunk is kept before nodes delete it, and that a version of a file which a node has only registered lasts without a policy
         gc_grace: Duration = default("1h", duration(ms(0), MONTH)),
+        /// time for which a deleted or replaced file can be restored, unless a policy sets another one
+        keep_deleted: Option<Duration> = optional(duration(ms(0), YEARS)).derived("30d, or gc_grace if that is not 1h"),
         /// time after which an upload expires if its client does not renew it
         upload_timeout: Duration = default("24h", duration(ms(1_000), MONTH)),
         /// repair stops if more than this fraction of the active nodes become inactive together
@@ -82,7 +84,13 @@ impl Settings {
             gc_grace: self.gc_grace.into(),
             quarantine: self.quarantine.into(),
             trim_after: self.trim_after.into(),
+            keep_deleted: self.keep_deleted.map(Millis::from),
         }
+    }
+
+    /// Returns the time for which versions are kept unless a policy sets one.
+    pub(crate) fn retention(&self) -> Millis {
+        self.data_settings().retention()
     }
 
     /// Returns these settings with the ones of the cluster.
@@ -93,6 +101,7 @@ impl Settings {
             gc_grace: time(settings.gc_grace),
             quarantine: time(settings.quarantine),
             trim_after: time(settings.trim_after),
+            keep_deleted: settings.keep_deleted.map(time),
             ..self.clone()
         }
     }
@@ -111,13 +120,26 @@ impl Settings {
 
     pub(crate) fn describe(settings: &DataSettings) -> String {
         let time = |millis: Millis| humantime::format_duration(Duration::from_millis(millis.get()));
+        let chosen = settings
+            .keep_deleted
+            .map(|span| format!(", keep_deleted {}", Self::describe_retention(span)));
         format!(
-            "replication_factor {}, gc_grace {}, quarantine {}, trim_after {}",
+            "replication_factor {}, gc_grace {}, quarantine {}, trim_after {}{}",
             settings.replication_factor,
             time(settings.gc_grace),
             time(settings.quarantine),
-            time(settings.trim_after)
+            time(settings.trim_after),
+            chosen.unwrap_or_default()
         )
+    }
+
+    /// Writes whole days as such, instead of as months with a remainder.
+    pub(crate) fn describe_retention(span: Millis) -> String {
+        let span = Duration::from_millis(span.get());
+        if span >= DAY && span.as_millis().is_multiple_of(DAY.as_millis()) {
+            return format!("{}d", span.as_secs() / DAY.as_secs());
+        }
+        humantime::format_duration(span).to_string()
     }
 
     /// Returns the conditions that stop repair. Nodes count as silent together if they fell silent within a minute, or

@@ -129,9 +129,16 @@ impl Cluster {
     /// Applies the settings of this replica to the cluster. Returns them.
     ///
     /// # Errors
-    /// [`ServiceError`].
-    pub async fn apply_settings(&self, context: RequestContext) -> Result<At<String>, ServiceError> {
-        let settings = self.base.configured.data_settings();
+    /// [`ServiceError`]; `ClusterRefused` if they cut the retention of versions short, unless `force` is true.
+    pub async fn apply_settings(
+        &self,
+        force: bool,
+        context: RequestContext,
+    ) -> Result<At<String>, ServiceError> {
+        let settings = self.base.storable_settings();
+        if !force {
+            self.check_retention(settings, context.deadline).await?;
+        }
         let command = Command::UpdateCluster(UpdateCluster::ChangeSettings(settings));
         let At { index, .. } = self.base.propose(command, None, context.deadline).await?;
         self.base.read_cluster_state(local_at(index)).await?;

@@ -4,6 +4,7 @@ mod database;
 mod housekeeping;
 mod jobs;
 mod members;
+mod retention;
 mod validate;
 
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_core::command::{ApplyPolicies, DiscardFiles, Lifetimes};
+use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Policies, PolicyRow, PolicySettings, Reprieve};
@@ -10,13 +11,27 @@ use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, Response, View};
 
 use super::Files;
-use super::stages::batches;
+use super::stages::{adopt_retention, batches};
 use crate::base::{ServiceError, local, unexpected_response};
+
+/// Shortest pause between searches for versions that were kept only because they might have been uploaded.
+const MIN_REGISTERED_SPAN: Millis = Millis::from_seconds(10);
+
+/// Result of a search below a prefix.
+#[derive(Debug, Default)]
+struct Search {
+    /// Earliest end of any file. A command may skip a file, so the discarded ones count too.
+    earliest_end: Option<Timestamp>,
+    /// Number of files that have not expired.
+    kept: u64,
+    discarded: u64,
+}
 
 /// Result of the last search.
 #[derive(Debug, Default)]
 pub(crate) struct ExpirySchedule {
     lifetimes: Option<Lifetimes>,
+    retention: Millis,
     policies: Vec<(String, PolicySettings, [Option<Reprieve>; 2])>,
     /// With these, nothing in each of [`Stage::ALL`] expires before this time.
     next: [Timestamp; 3],
@@ -54,9 +69,14 @@ impl Files {
                 )
             })
             .collect();
-        if schedule.lifetimes != Some(lifetimes) || schedule.policies != policies {
+        let default_retention = self.keep_for();
+        if schedule.lifetimes != Some(lifetimes)
+            || schedule.retention != default_retention
+            || schedule.policies != policies
+        {
             *schedule = ExpirySchedule {
                 lifetimes: Some(lifetimes),
+                retention: default_retention,
                 policies,
                 ..ExpirySchedule::default()
             };
@@ -72,36 +92,63 @@ impl Files {
             // What is written from now on. Versions without a lifetime are not kept in the first place.
             let spans = prefixes
                 .chain([""])
-                .map(|prefix| retention.lifetime(stage, prefix))
+                .map(|prefix| {
+                    let shortest = retention.shortest_lifetime(stage, prefix);
+                    retention
+                        .lifetime(stage, prefix)
+                        .min(shortest.max(MIN_REGISTERED_SPAN))
+                })
                 .filter(|span| span.get() > 0);
             let mut earliest = now.plus(spans.fold(lifetimes.upload, Millis::min));
+            let mut kept = 0;
             for prefix in searched_prefixes(stage, &rules.policies) {
-                earliest = self
+                let search = self
                     .discard_below((stage, &prefix), &mut rules, lifetimes)
-                    .await?
-                    .map_or(earliest, |end| end.min(earliest));
+                    .await?;
+                earliest = search.earliest_end.map_or(earliest, |end| end.min(earliest));
+                kept += search.kept;
             }
-            *next = earliest;
+            // In a month of history, some version expires at any moment. A millisecond for each keeps the searches rare.
+            let pause = Millis::new(if stage == Stage::Deleted { kept } else { 0 });
+            *next = earliest.max(now.plus(pause));
         }
         Ok(())
     }
 
-    /// Returns the earliest end of any of the files. A command may skip a file, so the discarded ones count too.
+    /// Discards the expired versions of a policy now, so that a later change cannot revive them.
+    pub(super) async fn discard_versions_of(&self, prefix: &str) -> Result<(), ServiceError> {
+        let mut rules = self.rules(Freshness::default(), None).await?.value;
+        for start in rules.policies.searched_starts(prefix) {
+            let below = (Stage::Deleted, start.as_str());
+            while self
+                .discard_below(below, &mut rules, self.lifetimes())
+                .await?
+                .discarded
+                > 0
+            {}
+        }
+        Ok(())
+    }
+
     async fn discard_below(
         &self,
         below: (Stage, &str),
         rules: &mut View,
         lifetimes: Lifetimes,
-    ) -> Result<Option<Timestamp>, ServiceError> {
-        let (mut earliest, mut scan) = (None, self.base.scan_files(below, local(), None));
+    ) -> Result<Search, ServiceError> {
+        let mut search = Search::default();
+        let mut scan = self.base.scan_files(below, local(), None);
         while let Some(mut page) = scan.next_page().await? {
             rules.cluster = self.base.cluster_state.get();
+            adopt_retention(rules);
             let (retention, now) = (Retention::new(rules, lifetimes), self.base.now());
-            earliest = Timestamp::earlier(
-                earliest,
+            search.earliest_end = Timestamp::earlier(
+                search.earliest_end,
                 page.iter().filter_map(|(id, row)| retention.end(id, row)).min(),
             );
+            let found = page.len();
             page.retain(|(id, row)| retention.has_expired(id, row, now));
+            search.kept += (found - page.len()) as u64;
             for files in batches(page) {
                 let command = Command::DiscardFiles(DiscardFiles {
                     files,
@@ -111,9 +158,10 @@ impl Files {
                     return Err(unexpected_response("discard_files"));
                 };
                 tracing::info!(files, stage = ?below.0, "Expired files discarded");
+                search.discarded += files;
             }
         }
-        Ok(earliest)
+        Ok(search)
     }
 }
 

@@ -36,7 +36,7 @@ pub use batch::{FileResults, RegisteredFiles};
 pub use catalogue::{FileChunkDetails, FileDetails, FileSummary};
 pub use folders::{FolderEntry, FolderPage};
 pub use jobs::{PolicyChanges, Retention};
-pub use policies::{ChangedPolicy, PolicyDetails, PolicyEffect};
+pub use policies::{ChangedPolicy, PolicyDetails, PolicyEffect, PolicyList};
 pub use purge::PurgedVersions;
 pub use registration::RegisteredFile;
 pub use request::{FileListQuery, FileRegistration};

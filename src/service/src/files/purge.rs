@@ -1,80 +1,180 @@
-//! Removes the content of a file's earlier versions before they expire.
+//! Removes the content of the earlier versions of a file or a folder before they expire.
 
-use zephyrfs_core::command::DiscardFiles;
+use zephyrfs_core::command::{DiscardFiles, PAGE};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{FileId, Stage};
-use zephyrfs_core::row::{Fate, FileRow};
+use zephyrfs_core::row::{Fate, FileRow, Policies};
+use zephyrfs_core::units::{AppliedIndex, ByteSize};
 use zephyrfs_core::{Command, Rejection};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_runtime::clock;
 
 use super::Files;
 use super::stages::batches;
 use crate::base::validate::id;
-use crate::base::{RequestContext, ServiceError, local_at};
+use crate::base::{
+    InvalidField, RequestContext, ServiceError, decode_token_pair, encode_token_pair, has_passed, local_at,
+    time_left,
+};
+
+/// Versions of a folder that are purged between two looks at the clock.
+const VERSIONS_PER_STEP: usize = 50;
 
 /// What a purge has removed, or would remove.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PurgedVersions {
     /// Number of versions.
     pub versions: u64,
+    /// Their size as history.
+    pub bytes: ByteSize,
     /// The file itself exists, and stays.
     pub has_current: bool,
+    /// Set if a folder may have further versions.
+    pub next_page_token: Option<String>,
 }
 
 impl Files {
-    /// Purges all deleted and replaced versions of one file. A repeated call completes an interrupted one.
+    /// Purges the deleted and replaced versions of a file or a folder. A repeated call completes an interrupted one.
     ///
     /// # Errors
-    /// [`ServiceError`]; `Rejected` if the file has no versions.
+    /// [`ServiceError`]; `Rejected` if a single file has no versions.
     pub async fn purge_versions(
         &self,
         request: wire::PurgeVersionsRequest,
         context: RequestContext,
     ) -> Result<At<PurgedVersions>, ServiceError> {
-        let wire::PurgeVersionsRequest { file_id, dry_run } = request;
+        let wire::PurgeVersionsRequest {
+            file_id,
+            dry_run,
+            recursive,
+            page_token,
+        } = request;
         let file: FileId = id(&self.base.limits.for_files(), "file_id", file_id)?;
         context.scope.check_file(&file)?;
         let _turn = self.turns.take(0, &context).await?;
-        let At {
-            mut index,
-            value: view,
-        } = self.base.view_of_files(&[&file], &context).await?;
-        let mut purged = PurgedVersions {
-            versions: 0,
-            has_current: view.files.contains_key(&file),
+        let purged = if recursive {
+            let token = page_token.unwrap_or_default();
+            self.purge_folder(file.as_str(), &token, dry_run, &context)
+                .await?
+        } else {
+            self.purge_file(&file, dry_run, &context).await?
         };
+        if !dry_run {
+            tracing::info!(%file, versions = purged.value.versions, "Versions purged");
+        }
+        Ok(purged)
+    }
+
+    async fn purge_file(
+        &self,
+        file: &FileId,
+        dry_run: bool,
+        context: &RequestContext,
+    ) -> Result<At<PurgedVersions>, ServiceError> {
+        let At { index, value: view } = self.base.view_of_files(&[file], context).await?;
+        let value = PurgedVersions {
+            has_current: view.files.contains_key(file),
+            ..PurgedVersions::default()
+        };
+        let mut purged = At { index, value };
         let prefix = file.staged_prefix();
         let mut has_history = false;
         let mut scan = self
             .base
             .scan_files((Stage::Deleted, &prefix), local_at(index), context.deadline);
-        while let Some(mut page) = scan.next_page().await? {
+        while let Some(page) = scan.next_page().await? {
             has_history |= !page.is_empty();
-            page.retain(has_content);
-            purged.versions += page.len() as u64;
-            if dry_run {
-                continue;
-            }
-            for mut versions in batches(page) {
-                // A command skips a version whose chunks another one of its versions has just left.
-                while !versions.is_empty() {
-                    let command = Command::DiscardFiles(DiscardFiles {
-                        files: versions.clone(),
-                        lifetimes: None,
-                    });
-                    index = self.base.propose(command, None, context.deadline).await?.index;
-                    versions = self.unpurged(&versions, &context).await?;
-                }
-            }
+            self.purge_page(page, dry_run, &mut purged, context).await?;
         }
         if !has_history {
             let rejection = Rejection::missing(&file.after_versions());
             return Err(ServiceError::Rejected { rejection, index });
         }
-        if !dry_run {
-            tracing::info!(%file, versions = purged.versions, "Versions purged");
+        Ok(purged)
+    }
+
+    /// Purges versions for a part of the request's time. Like a policy, it covers the folder with and without a leading slash.
+    async fn purge_folder(
+        &self,
+        folder: &str,
+        token: &str,
+        dry_run: bool,
+        context: &RequestContext,
+    ) -> Result<At<PurgedVersions>, ServiceError> {
+        if !folder.ends_with('/') {
+            return Err(InvalidField::new("file_id", "must end with a slash to name a folder").into());
         }
-        Ok(At { index, value: purged })
+        let resumed: Option<(FileId, String)> = decode_token_pair(&self.base.limits.for_files(), token)?;
+        let resumed = resumed.map(|(file, version)| file.staged(Stage::Deleted, &version));
+        let mut prefixes = Policies::spellings(if folder == "/" { "" } else { folder });
+        prefixes.retain(|prefix| context.scope.shows(prefix));
+        let first = resumed.as_ref().map_or(Some(0), |last| {
+            let name = last.parts().0;
+            prefixes
+                .iter()
+                .position(|prefix| name.starts_with(prefix.as_str()))
+        });
+        let Some(first) = first else {
+            return Err(InvalidField::new("page_token", "belongs to another folder").into());
+        };
+        let until = clock::now() + time_left(context.deadline) / 4;
+        let limit = if dry_run { PAGE } else { VERSIONS_PER_STEP };
+        let mut purged = At {
+            index: AppliedIndex::default(),
+            value: PurgedVersions::default(),
+        };
+        let mut freshness = context.freshness;
+        let mut after = resumed;
+        for prefix in &prefixes[first..] {
+            loop {
+                let below = (Stage::Deleted, prefix.as_str());
+                let At { index, value: page } = self
+                    .base
+                    .files_below(below, after, limit, freshness, context.deadline)
+                    .await?;
+                purged.index = index;
+                self.purge_page(page.items, dry_run, &mut purged, context).await?;
+                freshness = local_at(purged.index);
+                after = page.next;
+                let Some(last) = &after else { break };
+                if has_passed(Some(until)) {
+                    let (file, version) = last.parts();
+                    purged.value.next_page_token = Some(encode_token_pair(file, version));
+                    return Ok(purged);
+                }
+            }
+        }
+        Ok(purged)
+    }
+
+    /// Purges the versions that still have content, and adds them to the result.
+    async fn purge_page(
+        &self,
+        mut page: Vec<(FileId, FileRow)>,
+        dry_run: bool,
+        purged: &mut At<PurgedVersions>,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        page.retain(has_content);
+        for (_, version) in &page {
+            purged.value.versions += 1;
+            purged.value.bytes = purged.value.bytes.plus(version.history_size());
+        }
+        if dry_run {
+            return Ok(());
+        }
+        for mut versions in batches(page) {
+            // A command skips a version whose chunks another one of its versions has just left.
+            while !versions.is_empty() {
+                let command = Command::DiscardFiles(DiscardFiles {
+                    files: versions.clone(),
+                    lifetimes: None,
+                });
+                purged.index = self.base.propose(command, None, context.deadline).await?.index;
+                versions = self.unpurged(&versions, context).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn unpurged(

@@ -50,7 +50,7 @@ fn deleted_with(id: &str, version: &FileRow) -> Option<String> {
 impl Files {
     /// Returns the time for which a deleted or replaced file without a policy is kept.
     pub(super) fn keep_for(&self) -> Millis {
-        self.lifetimes().deleted
+        self.base.settings().retention()
     }
 
     pub(super) fn lifetimes(&self) -> Lifetimes {
@@ -72,7 +72,9 @@ impl Files {
             cluster: true,
             ..ReadSet::default()
         };
-        self.base.view("the policies", reads, freshness, deadline).await
+        let mut rules = self.base.view("the policies", reads, freshness, deadline).await?;
+        adopt_retention(&mut rules.value);
+        Ok(rules)
     }
 
     /// Validates the ids of a file and of its upload or version.
@@ -150,6 +152,28 @@ impl Files {
         Ok(At { index, value })
     }
 
+    /// Returns a page of the versions that have content, under their internal ids.
+    pub(crate) async fn list_kept_versions(
+        &self,
+        FileListQuery { prefix, page, .. }: FileListQuery,
+        context: RequestContext,
+    ) -> Result<At<ListPage<FileSummary>>, ServiceError> {
+        let limits = self.base.limits.for_files();
+        let limit = validate::page_size(&limits, page.limit)?;
+        let prefix = validate::plain_text("prefix", prefix, limits.max_id_length)?;
+        let after: Option<(FileId, String)> = decode_token_pair(&limits, &page.token)?;
+        let after = after.map(|(file, token)| file.staged(Stage::Deleted, &token));
+        let At { index, value: page } = self
+            .visible_files((Stage::Deleted, &prefix), after, limit, &context)
+            .await?;
+        let kept = page.items.into_iter().filter(|(_, file)| !file.chunks.is_empty());
+        let value = ListPage {
+            items: kept.map(|(id, file)| FileSummary { id, file }).collect(),
+            next_page_token: page.next.map(|id| encode_token_pair(id.parts().0, id.parts().1)),
+        };
+        Ok(At { index, value })
+    }
+
     /// Makes a deleted version the current file.
     ///
     /// # Errors
@@ -206,7 +230,7 @@ impl Files {
             author,
             copies,
             replaces: replaces.map(Into::into),
-            keep_for: self.lifetimes().deleted,
+            keep_for: self.keep_for(),
             vouched: self.vouched_copies(vouchers, &context).await?,
         };
         let result_of = |promoted: &At<Response>| match promoted.value {
@@ -280,6 +304,13 @@ impl Files {
         });
         self.base.propose(command, None, deadline).await?;
         Ok(true)
+    }
+}
+
+/// Applies the default retention even before the data version has risen. The leader then proposes no earlier end.
+pub(super) fn adopt_retention(rules: &mut View) {
+    if let Some(cluster) = &mut rules.cluster {
+        cluster.adopt_retention();
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_core::NodeMap;
-use zephyrfs_core::health::{BackupFacts, Counts, Diagnosis, Facts, diagnose};
+use zephyrfs_core::health::{BackupFacts, Counts, Diagnosis, Facts, HistoryFacts, diagnose};
 use zephyrfs_core::row::ClusterRow;
 
 use super::Health;
@@ -27,6 +27,7 @@ impl Health {
         let status = self.base.engine.status();
         let last_pass = statistics.and_then(|statistics| statistics.last_pass.as_ref());
         let no_policies = BTreeSet::new();
+        let no_history = HistoryFacts::default();
         let scheduled = statistics
             .map(|statistics| statistics.backups)
             .unwrap_or_default();
@@ -43,6 +44,7 @@ impl Health {
             }),
             policy_copies: statistics.map_or(&no_policies, |statistics| &statistics.policy_copies),
             unknown_chunks: statistics.map_or(0, |statistics| statistics.waiting_deletions),
+            history: statistics.map_or(&no_history, |statistics| &statistics.history),
             full_disks: &status.full_disks,
             backups: BackupFacts {
                 are_failing: statistics.is_some_and(|statistics| statistics.backups_are_failing),

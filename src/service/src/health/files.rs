@@ -1,5 +1,7 @@
 //! Health of single files.
 
+use std::time::Instant;
+
 use zephyrfs_core::copies::{Condition, readable_on};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::health::{condition_by_tickets, nodes_without_tickets};
@@ -8,8 +10,10 @@ use zephyrfs_core::row::{ChunkRow, FileRow};
 use zephyrfs_core::{NodeMap, ReadSet, View};
 
 use super::Health;
-use crate::base::{ListPage, RequestContext, ServiceError, encode_token, inconsistent_state, local_at};
-use crate::files::FileListQuery;
+use crate::base::{
+    ListPage, RequestContext, ServiceError, encode_token, encode_token_pair, inconsistent_state, local_at,
+};
+use crate::files::{FileListQuery, FileSummary};
 
 /// A page ends with the file that reaches this number of chunks that are loaded. Those of settled files are not.
 const CHUNKS_PER_PAGE: usize = 5_000;
@@ -17,7 +21,7 @@ const CHUNKS_PER_PAGE: usize = 5_000;
 /// Health of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileHealth {
-    /// File id.
+    /// Id of the file or the version.
     pub id: FileId,
     /// Condition of its worst chunk.
     pub condition: Condition,
@@ -27,6 +31,14 @@ pub struct FileHealth {
     pub affected: usize,
     /// A level, such as `zone`, at which the copies of a chunk are spread worse than the network allows.
     pub shared_domain: Option<&'static str>,
+}
+
+/// Returns the token of the page that follows a file or a version.
+fn token_after(id: &FileId) -> String {
+    match id.parts() {
+        (file, "") => encode_token(file),
+        (file, version) => encode_token_pair(file, version),
+    }
 }
 
 impl Health {
@@ -41,7 +53,31 @@ impl Health {
     ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
         let _turn = self.base.search_turn(&context).await?;
         let (deadline, is_first) = (context.deadline, query.page.token.is_empty());
-        let At { index, value: page } = self.files.list_files(query, context).await?;
+        let page = self.files.list_files(query, context).await?;
+        self.check_page(page, is_first, deadline).await
+    }
+
+    /// Like [`Self::check_files`], for the versions that have content.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn check_versions(
+        &self,
+        query: FileListQuery,
+        context: RequestContext,
+    ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
+        let _turn = self.base.search_turn(&context).await?;
+        let (deadline, is_first) = (context.deadline, query.page.token.is_empty());
+        let page = self.files.list_kept_versions(query, context).await?;
+        self.check_page(page, is_first, deadline).await
+    }
+
+    async fn check_page(
+        &self,
+        At { index, value: page }: At<ListPage<FileSummary>>,
+        is_first: bool,
+        deadline: Option<Instant>,
+    ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
         // Otherwise each page would read all nodes.
         let node_map = if is_first {
             self.placement.fresh_node_map(local_at(index), deadline).await?
@@ -67,7 +103,7 @@ impl Health {
         let (mut reads, mut chunks, mut next_page_token) = (ReadSet::default(), 0, page.next_page_token);
         for item in page.items {
             if chunks >= CHUNKS_PER_PAGE {
-                next_page_token = reads.file_chunks.last().map(|(id, _)| encode_token(id.as_str()));
+                next_page_token = reads.file_chunks.last().map(|(id, _)| token_after(id));
                 break;
             }
             if are_settled.next() == Some(true) && !has_old_nodes {

@@ -2,6 +2,7 @@
 
 mod facts;
 mod files;
+mod history;
 mod neighbours;
 mod summary;
 mod tickets;
@@ -21,6 +22,7 @@ use crate::repair::Repairer;
 use crate::watch::Watches;
 
 pub use files::FileHealth;
+pub use history::HistorySurvey;
 pub use neighbours::WidePrefixes;
 pub use summary::{DataSummary, RepairStatus};
 pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyCopy};

@@ -48,7 +48,7 @@ impl Health {
         }
         let policies = self.base.policies(local(), None).await?.value;
         for (prefix, row) in &policies.0 {
-            if is_unintended(prefix, row) {
+            if prefix != Policies::SHARED_BUDGET && is_unintended(prefix, row) {
                 let starts = Policies::spellings(prefix).into_iter();
                 let covered = starts.filter(|start| row.ignores_slash || start == prefix);
                 candidates.extend(covered.map(|start| (format!("policy {prefix}*"), start)));

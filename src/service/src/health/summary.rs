@@ -23,6 +23,10 @@ pub struct DataSummary {
     pub files: u64,
     /// Lower bounds for the numbers of degraded, unavailable and lost files.
     pub files_by_health: BTreeMap<Condition, u64>,
+    /// The same for versions.
+    pub versions_by_health: BTreeMap<Condition, u64>,
+    /// Size of all versions.
+    pub history: ByteSize,
     /// Time until the first repair delay ends.
     pub repair_starts_in: Option<Millis>,
     /// Estimated time for the copies that repair is making.
@@ -66,6 +70,8 @@ impl Health {
             answers,
             files: self.base.engine.totals().value.files,
             files_by_health: pass.map(|pass| pass.tally.files.clone()).unwrap_or_default(),
+            versions_by_health: pass.map(|pass| pass.tally.versions.clone()).unwrap_or_default(),
+            history: statistics.map_or(ByteSize::ZERO, |statistics| statistics.history.bytes),
             repair_starts_in: repairing
                 .and_then(|pass| pass.delay_ends_at)
                 .map(|at| at.since(now)),

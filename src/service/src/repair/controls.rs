@@ -7,6 +7,7 @@ use std::time::Instant;
 use zephyrfs_core::command::{PAGE, UpdateCluster, WriteOffNodes};
 use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::health::HistoryFacts;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, TaskClass};
 use zephyrfs_core::units::ByteSize;
@@ -94,6 +95,10 @@ impl Repairer {
 
     pub(crate) fn report_upgrade_backup_failing(&self, is_failing: bool) {
         self.findings.set_upgrade_backup_failing(is_failing);
+    }
+
+    pub(crate) fn report_history(&self, history: HistoryFacts) {
+        self.findings.set_history(history);
     }
 
     /// Pauses, resumes or throttles repair. Returns a description of the result.

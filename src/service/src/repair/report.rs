@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
+use zephyrfs_core::health::HistoryFacts;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, ChunkCounts, TaskClass};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
@@ -49,6 +50,8 @@ pub struct RepairReport {
     pub policy_copies: BTreeSet<u32>,
     /// Descriptions of the tokens and policies that cover a neighbour.
     pub wide_prefixes: Vec<String>,
+    /// The room that versions take.
+    pub history: HistoryFacts,
 }
 
 /// Scheduled backups of a replica.
@@ -174,6 +177,11 @@ impl RepairState {
 
     pub(super) fn set_wide_prefixes(&self, prefixes: Vec<String>) {
         self.lock().report.wide_prefixes = prefixes;
+    }
+
+    /// Stores the room that versions take.
+    pub(super) fn set_history(&self, history: HistoryFacts) {
+        self.lock().report.history = history;
     }
 
     /// Stores whether a policy asks for shards.
@@ -317,6 +325,8 @@ pub struct RepairStatistics {
     pub policy_copies: BTreeSet<u32>,
     /// Descriptions of the tokens and policies that cover a neighbour.
     pub wide_prefixes: Vec<String>,
+    /// The room that versions take.
+    pub history: HistoryFacts,
 }
 
 /// A pass that has not finished.
@@ -345,6 +355,7 @@ impl From<RepairReport> for RepairStatistics {
             upgrade_backup_is_failing: report.upgrade_backup_is_failing,
             policy_copies: report.policy_copies,
             wide_prefixes: report.wide_prefixes,
+            history: report.history,
         }
     }
 }

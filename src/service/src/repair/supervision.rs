@@ -3,8 +3,8 @@
 use zephyrfs_core::Command;
 use zephyrfs_core::command::{PAGE, ReviewDisks, UpdateCluster};
 use zephyrfs_core::engine::EngineStatus;
-use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::ClusterRow;
+use zephyrfs_core::id::{NodeId, Stage};
+use zephyrfs_core::row::{ClusterRow, DataSettings};
 use zephyrfs_core::units::Millis;
 
 use super::Repairer;
@@ -26,7 +26,7 @@ impl Repairer {
         if is_due {
             let update = UpdateCluster::Supervise {
                 cluster_id: status.cluster_id.clone(),
-                settings: self.base.configured.data_settings(),
+                settings: self.base.storable_settings(),
             };
             row = self.base.update_cluster_state(update).await?;
         }
@@ -70,13 +70,13 @@ impl Repairer {
         Ok(())
     }
 
-    /// Applies changed settings once all replicas have the same, and logs differences.
+    /// Applies changed settings once all replicas have the same, unless they shorten the retention. Logs differences.
     async fn compare_settings(&self, status: &EngineStatus, row: &ClusterRow) -> Result<(), ServiceError> {
-        let own = self.base.configured.data_settings();
-        let configured = Settings::describe(&own);
+        let own = self.base.storable_settings();
+        let configured = self.base.configured.settings_text();
         let is_common =
             !status.members.is_empty() && status.members.iter().all(|member| member.settings == configured);
-        if row.settings != own && is_common {
+        if row.settings != own && is_common && !self.may_end_versions(&row.settings, &own).await? {
             tracing::info!(
                 settings = configured,
                 "Applying the changed settings of all replicas"
@@ -91,9 +91,20 @@ impl Repairer {
                 cluster = Settings::describe(&row.settings),
                 configured,
                 "This replica is configured with settings that differ from the cluster's. They take effect once all replicas \
-                 have them, or after `coordinator cluster apply-settings`"
+                 have them, or after `coordinator cluster apply-settings`. A shorter retention always needs that command"
             );
         }
         Ok(())
+    }
+
+    /// Returns true if a change of the settings needs an operator's confirmation.
+    async fn may_end_versions(&self, old: &DataSettings, new: &DataSettings) -> Result<bool, ServiceError> {
+        if new.retention() >= old.retention() {
+            return Ok(false);
+        }
+        let versions = self
+            .base
+            .files_below((Stage::Deleted, ""), None, 1, local(), None);
+        Ok(!versions.await?.value.items.is_empty())
     }
 }

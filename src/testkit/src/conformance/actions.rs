@@ -262,6 +262,7 @@ fn change_policy() -> impl Strategy<Value = Action> {
             expire_after,
             keep_deleted,
             quota,
+            history_budget: None,
         }))
     })
 }

@@ -28,6 +28,14 @@ impl FromQuery for OnlyUnhealthy {
     }
 }
 
+struct OfVersions(bool);
+
+impl FromQuery for OfVersions {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        pairs.flag("versions").map(Self)
+    }
+}
+
 /// List files with their health
 ///
 /// Pages of large files have fewer items than the limit. Continue until `next_page_token` is null.
@@ -36,6 +44,7 @@ impl FromQuery for OnlyUnhealthy {
     params(
         ("prefix" = Option<OptionalId>, Query, description = "Check only files whose ids start with this text."),
         ("unhealthy" = Option<bool>, Query, description = "Only count the files that are healthy and well spread. A page may then be empty."),
+        ("versions" = Option<bool>, Query, description = "Check the kept versions instead of the current files."),
         FilePageParams, FreshnessParams,
     ),
     responses((status = 200, description = "A page of files", body = CheckedFiles)),
@@ -44,26 +53,30 @@ async fn fsck(
     State(state): State<RestState>,
     Query(query): Query<FileListQuery>,
     Query(OnlyUnhealthy(only_unhealthy)): Query<OnlyUnhealthy>,
+    Query(OfVersions(of_versions)): Query<OfVersions>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<CheckedFiles> {
-    respond(
-        state.service.health.check_files(query, context).await,
-        |mut page| {
-            let is_omitted = |file: &mut zephyrfs_service::FileHealth| {
-                only_unhealthy && file.affected == 0 && file.shared_domain.is_none()
-            };
-            let omitted = page.items.extract_if(.., is_omitted).count() as u64;
-            let List {
-                items,
-                next_page_token,
-            } = dto::list_page(page);
-            CheckedFiles {
-                items,
-                next_page_token,
-                omitted: only_unhealthy.then_some(omitted),
-            }
-        },
-    )
+    let health = &state.service.health;
+    let checked = if of_versions {
+        health.check_versions(query, context).await
+    } else {
+        health.check_files(query, context).await
+    };
+    respond(checked, |mut page| {
+        let is_omitted = |file: &mut zephyrfs_service::FileHealth| {
+            only_unhealthy && file.affected == 0 && file.shared_domain.is_none()
+        };
+        let omitted = page.items.extract_if(.., is_omitted).count() as u64;
+        let List {
+            items,
+            next_page_token,
+        } = dto::list_page(page);
+        CheckedFiles {
+            items,
+            next_page_token,
+            omitted: only_unhealthy.then_some(omitted),
+        }
+    })
 }
 
 /// Nodes that would stop together.

@@ -2,10 +2,13 @@
 
 use axum::extract::State;
 use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_service::Limits;
 
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{self, ClusterStatus, ErrorBody, Id, ResizeRequest, Success, TransferLeaderRequest};
-use crate::rest::request::{ClientDeadline, Deadline, JsonBody, OptionalJsonBody, PathId};
+use crate::rest::request::{
+    ClientDeadline, Deadline, FromQuery, JsonBody, OptionalJsonBody, PathId, Query, QueryPairs,
+};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::state::RestState;
 
@@ -77,19 +80,32 @@ pub(in crate::rest) async fn remove_member(
     )
 }
 
+pub(in crate::rest) struct Force(bool);
+
+impl FromQuery for Force {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        pairs.flag("force").map(Self)
+    }
+}
+
 /// Apply this replica's settings that control how data is kept
 ///
 /// Otherwise changed settings take effect once all replicas have them. Requests are idempotent without an idempotency key.
 #[utoipa::path(
     post, path = "/api/v1/cluster/apply-settings", operation_id = "apply_settings", tag = "cluster",
-    responses((status = 200, description = "All replicas use the settings of the responding replica.", body = Success)),
+    params(("force" = Option<bool>, Query, description = "Apply them although existing versions would end earlier.")),
+    responses(
+        (status = 200, description = "All replicas use the settings of the responding replica.", body = Success),
+        (status = 409, description = "The settings shorten the retention of existing versions.", body = ErrorBody),
+    ),
 )]
 pub(in crate::rest) async fn apply_settings(
     State(state): State<RestState>,
+    Query(Force(force)): Query<Force>,
     deadline: Deadline,
 ) -> ApiResult<Success> {
     respond(
-        state.service.cluster.apply_settings(deadline.into()).await,
+        state.service.cluster.apply_settings(force, deadline.into()).await,
         Success::new,
     )
 }

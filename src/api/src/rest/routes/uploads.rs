@@ -207,9 +207,9 @@ async fn restore(
     respond_or_reject(StatusCode::OK, restored, RestoreFileResponse::convert)
 }
 
-/// Purge the versions of a file
+/// Purge the versions of a file or a folder
 ///
-/// Discards the content of all deleted and replaced versions of one file. This cannot be undone. The current file stays.
+/// Discards the content of all deleted and replaced versions. This cannot be undone. Current files stay.
 #[utoipa::path(
     post, path = "/api/v1/deleted-files/purge", operation_id = "purge_versions", tag = "files",
     request_body = PurgeVersionsRequest,

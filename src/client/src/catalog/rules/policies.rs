@@ -166,7 +166,9 @@ impl Policies {
         for entry in cluster_settings.split(", ") {
             let (setting, value) = match entry.split_once(' ') {
                 Some(("replication_factor", copies)) => (Setting::Copies, copies.parse().ok()),
-                Some(("gc_grace", span)) => (Setting::KeepDeleted, parse_span(span)),
+                // The sample's value is no choice of a retention. A chosen one follows later in the list.
+                Some(("gc_grace", "1h")) => (Setting::KeepDeleted, Some(30 * DAY_MILLIS)),
+                Some(("gc_grace" | "keep_deleted", span)) => (Setting::KeepDeleted, parse_span(span)),
                 _ => continue,
             };
             self.defaults.extend(value.map(|value| (setting, value)));
@@ -278,6 +280,7 @@ impl PlannedPolicy {
             quota: value(Setting::Quota).map(u64::cast_signed),
             public: value(Setting::Public).map(|position| Setting::Public.text(Some(position))),
             is_lifecycle_rule: false,
+            history_budget: None,
             dry_run,
             data_shards: value(Setting::DataShards).and_then(|count| count.try_into().ok()),
         }
@@ -516,8 +519,23 @@ mod tests {
 
     fn compare(lines: &[&str], source: &str, target: &str) -> PolicyComparison {
         let mut policies = policies(lines);
-        policies.learn_defaults("replication_factor 3, gc_grace 1h, quarantine 1day");
+        policies.learn_defaults("replication_factor 3, gc_grace 1h, quarantine 1day, keep_deleted 1h");
         PolicyComparison::new(policies, source, target)
+    }
+
+    #[test]
+    fn default_retention_is_a_month_unless_gc_grace_was_changed() {
+        for (settings, expected) in [
+            ("gc_grace 1h", 30 * super::DAY_MILLIS),
+            ("gc_grace 1day", super::DAY_MILLIS),
+        ] {
+            let mut policies = policies(&[]);
+            policies.learn_defaults(settings);
+            assert_eq!(
+                policies.effective("f", super::Setting::KeepDeleted),
+                Some(expected)
+            );
+        }
     }
 
     fn texts(items: &[impl ToString]) -> Vec<String> {

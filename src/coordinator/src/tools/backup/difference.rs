@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use zephyrfs_cli::display;
 use zephyrfs_cli::table;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{FileRow, PolicySettings, Row};
+use zephyrfs_core::row::{FileRow, Policies, PolicySettings, Row};
 
 /// Maximum number of names of each kind that are shown.
 const SHOWN: usize = 10;
@@ -43,7 +43,7 @@ impl Difference {
             Row::File(id, file) if id.is_current() => {
                 self.files.insert(hash(id.as_str()), content(file));
             }
-            Row::Policy(prefix, policy) => {
+            Row::Policy(prefix, policy) if prefix != Policies::SHARED_BUDGET => {
                 self.policies.entry(prefix.clone()).or_default()[0] = policy.settings
             }
             Row::Node(id, _) => {
@@ -64,7 +64,7 @@ impl Difference {
                 Some(restored) if restored != content(file) => self.replaced.add(id.as_str()),
                 Some(_) => {}
             },
-            Row::Policy(prefix, policy) => {
+            Row::Policy(prefix, policy) if prefix != Policies::SHARED_BUDGET => {
                 self.policies.entry(prefix.clone()).or_default()[1] = policy.settings
             }
             Row::Node(id, _) if !self.nodes.remove(id) => self.new_nodes.add(id.as_str()),

@@ -93,7 +93,8 @@ async fn repair_brake_is_reported_explained_and_released(transport: Transport) {
             "brake": null, "report": {"last_pass": null, "running_pass": null, "rebalancing": false},
             "paused": false, "throttle_bytes_per_second": 0, "problems": [idle["problems"][0]],
             "summary": {
-                "files": 1, "files_by_health": {}, "repair_starts_in_seconds": null, "repair_ends_in_seconds": null,
+                "files": 1, "files_by_health": {}, "versions_by_health": {}, "history_bytes": 0,
+                "repair_starts_in_seconds": null, "repair_ends_in_seconds": null,
                 "usable_bytes": 899_999_000, "backup_interval_seconds": 0, "last_backup_at": null,
                 "surviving_backup_at": null,
                 "backup": {"grade": "bad", "text": "none is known to survive the loss of all replicas; set backup.recovery_key_file"},

@@ -190,6 +190,7 @@ impl ComposeFile {
         let (target, known) = (&self.target, view.files.get(&self.target));
         self.check(&rows, view, context)?;
         let mut row = self.joined(&rows)?;
+        row.provenance.is_uploaded = context.keeps_uploads_longer() && self.has_uploaded_source(&rows);
         if target.is_current() && context.records_attributes() {
             self.settle_attributes(&mut row, known);
         }
@@ -210,6 +211,10 @@ impl ComposeFile {
             _ => FileOutcome::Updated,
         };
         let mut draft = Draft::new(view, context);
+        draft.is_restore = self
+            .sources
+            .iter()
+            .all(|source| source.file.stage() == Stage::Deleted);
         if target.is_current() {
             let is_update = outcome == FileOutcome::Updated
                 && context.records_attributes()
@@ -277,6 +282,11 @@ impl ComposeFile {
             .zip(rows)
             .filter(|(source, _)| source.is_fresh() && context.checks_uploads());
         fresh.try_for_each(|(_, row)| checks::check_sizes(&file, row, view))
+    }
+
+    fn has_uploaded_source(&self, rows: &[&FileRow]) -> bool {
+        let is_upload = |source: &Source| source.file.stage() == Stage::Upload;
+        self.sources.iter().any(is_upload) || rows.iter().any(|row| row.is_uploaded())
     }
 
     fn refusal(&self, reason: &str) -> Rejection {

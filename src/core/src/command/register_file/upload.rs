@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ChunkPlan, RegisterFile, check_replaced, conflict, delete_drained_copies, replicas};
-use crate::command::PromoteFile;
 use crate::command::copies::{NewTask, is_confirmed_on, is_leaving, is_readable};
 use crate::command::draft::Draft;
+use crate::command::{PromoteFile, budgets};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{NodeId, RequestId, Stage};
@@ -62,6 +62,7 @@ impl BeginUpload {
         let current_size = current.map_or(ByteSize::ZERO, |current| current.size);
         view.policies
             .check_quota(&file, command.size.minus(current_size))?;
+        budgets::check_upload(command, view)?;
         let deletion = NewTask {
             request: id,
             reason: TaskReason::Replaced,

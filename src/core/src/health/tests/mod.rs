@@ -2,13 +2,14 @@
 
 mod answers;
 mod backups;
+mod history;
 mod homes;
 mod problems;
 mod replicas;
 
 use std::collections::BTreeSet;
 
-use super::{BackupFacts, Counts, Diagnosis, Facts, HealthSettings, diagnose};
+use super::{BackupFacts, Counts, Diagnosis, Facts, HealthSettings, HistoryFacts, diagnose};
 use crate::copies::Condition;
 use crate::directory::Directory;
 use crate::engine::FullDisks;
@@ -33,6 +34,7 @@ struct Scene {
     unknown_chunks: u64,
     full_disks: FullDisks,
     backups: BackupFacts,
+    history: HistoryFacts,
     database_problem: Option<&'static str>,
     replicas_differ: bool,
     expiring_certificates: Vec<String>,
@@ -62,6 +64,7 @@ fn healthy() -> Scene {
             are_copied_elsewhere: true,
             ..BackupFacts::default()
         },
+        history: HistoryFacts::default(),
         database_problem: None,
         replicas_differ: false,
         expiring_certificates: Vec::new(),
@@ -132,6 +135,7 @@ impl Scene {
 
     fn diagnosis(&self) -> Diagnosis {
         diagnose(&Facts {
+            history: &self.history,
             now: NOW,
             settings: HealthSettings {
                 replication_factor: self.replication_factor,

@@ -370,6 +370,56 @@ fn rows_of_terms() -> Vec<Row> {
     ]
 }
 
+fn rows_of_history() -> Vec<Row> {
+    let versions = |condition| {
+        healthy().counts(|counts| {
+            counts.history_chunks.insert(condition, 3);
+            counts.versions.insert(condition, 2);
+        })
+    };
+    let folders = vec![("ana/".to_owned(), ByteSize::new(2_048))];
+    let with_history = healthy().with(|scene| {
+        scene.history.bytes = ByteSize::new(2_048);
+        scene.history.largest.clone_from(&folders);
+    });
+    vec![
+        row(
+            versions(Condition::Lost),
+            ["versions_lost, 3: Chunks of earlier versions are lost: 3 in at least 2 earlier versions"],
+        ),
+        row(
+            versions(Condition::Unavailable),
+            [
+                "versions_unavailable, 3: Chunks of earlier versions cannot be read: 3 in at least 2 earlier versions",
+            ],
+        ),
+        row(
+            versions(Condition::Degraded).chunks(Condition::Degraded, 4, 1),
+            [
+                "files_degraded, 4: Chunks of files have too few copies: 4 in at least 1 file and 2 earlier versions",
+            ],
+        ),
+        row(with_history.clone(), []),
+        row(
+            with_history.clone().fill_levels([87; 4]),
+            [
+                "space_low, 1: Space for new files is running out: only 4.0 GiB with 3 copies",
+                "history_takes_space, 1: Earlier versions take space that new files need: ana/ (2.0 KiB)",
+            ],
+        ),
+        row(
+            with_history.with(|scene| scene.history.is_shared_budget_full = true),
+            [
+                "shared_history_full, 1: The folders without a quota have nearly used up their history budget: ana/ (2.0 KiB)",
+            ],
+        ),
+        row(
+            healthy().with(|scene| scene.history.full_budgets = folders),
+            ["history_budget_full, 1: Folders have nearly used up their history budget: ana/ (2.0 KiB)"],
+        ),
+    ]
+}
+
 fn all_rows() -> impl Iterator<Item = Row> {
     let tables = [
         rows_of_files(),
@@ -377,6 +427,7 @@ fn all_rows() -> impl Iterator<Item = Row> {
         rows_of_nodes(),
         rows_of_terms(),
         rows_of_uploads(),
+        rows_of_history(),
         rows_of_the_directory(),
     ];
     tables.into_iter().flatten()

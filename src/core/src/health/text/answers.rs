@@ -29,6 +29,7 @@ impl fmt::Display for CanRead {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Yes => f.write_str("yes"),
+            Self::OnlyCurrentFiles => f.write_str("yes: all current files, but not all earlier versions"),
             Self::No { chunks } => write!(f, "no: {} cannot be read", counted(*chunks, "chunk")),
             Self::Unknown(doubt) => write!(f, "unknown: {doubt}"),
         }
@@ -102,6 +103,9 @@ impl fmt::Display for CanStore {
             Self::DatabaseReadOnly => write!(f, "{word}: the database takes no writes"),
             Self::ReplicaDiskFull => write!(f, "{word}: the coordinator's disk is nearly full"),
             Self::NoNodes => write!(f, "{word}: no storage node is registered"),
+            Self::OnlyWithQuota => {
+                f.write_str("only in folders with a quota: the history of the others exceeds their budget")
+            }
             Self::Prospects(prospects) => {
                 let texts: Vec<String> = prospects.iter().map(Prospect::to_string).collect();
                 write!(f, "{word}: {}", texts.join("; "))

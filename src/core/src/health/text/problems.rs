@@ -7,6 +7,7 @@ use super::{counted, first_names};
 use crate::directory::NodeBehind;
 use crate::evidence::BrokenLink;
 use crate::health::{Details, ExpiringCertificate, Problem, ProblemKind};
+use crate::units::ByteSize;
 
 impl Problem {
     /// Returns the description in one line.
@@ -23,8 +24,25 @@ impl Problem {
     fn describe_details(&self) -> String {
         match &self.details {
             Details::None => String::new(),
-            Details::Chunks { files: 0 } => self.count.to_string(),
-            Details::Chunks { files } => format!("{} in at least {}", self.count, counted(*files, "file")),
+            Details::Chunks {
+                files: 0,
+                versions: 0,
+            } => self.count.to_string(),
+            Details::Chunks { files, versions } => {
+                let holders: Vec<String> = [(*files, "file"), (*versions, "earlier version")]
+                    .into_iter()
+                    .filter(|(count, _)| *count > 0)
+                    .map(|(count, noun)| counted(count, noun))
+                    .collect();
+                format!("{} in at least {}", self.count, holders.join(" and "))
+            }
+            Details::Folders(folders) => {
+                let describe = |(folder, bytes): &(String, ByteSize)| {
+                    let name = if folder.is_empty() { "/" } else { folder };
+                    format!("{name} ({})", bytesize::ByteSize(bytes.get()))
+                };
+                folders.iter().map(describe).collect::<Vec<_>>().join(", ")
+            }
             Details::Nodes(nodes) => first_names(nodes),
             Details::Behind(nodes) => first_names(nodes),
             Details::NewerBackup { nodes, cluster } => {
@@ -100,6 +118,11 @@ impl ProblemKind {
             Self::ReplicasDiffer => "The replicas have different data, and no majority agrees",
             Self::ReplicaDiskFull => "Replicas of the coordinator have a nearly full disk",
             Self::HealthUnknown => "The health of the files is not known yet",
+            Self::VersionsLost => "Chunks of earlier versions are lost",
+            Self::VersionsUnavailable => "Chunks of earlier versions cannot be read",
+            Self::HistoryTakesSpace => "Earlier versions take space that new files need",
+            Self::HistoryBudgetFull => "Folders have nearly used up their history budget",
+            Self::SharedHistoryFull => "The folders without a quota have nearly used up their history budget",
             Self::UnderReplicated => "Chunks stay under-replicated",
             Self::PoorlySpread => "Chunks have their copies in too few failure domains",
             Self::RepairPaused => "Repair is paused",
@@ -182,6 +205,22 @@ impl ProblemKind {
             }
             Self::HealthUnknown => {
                 "The leader has no current counts. `coordinator fsck` checks the files directly."
+            }
+            Self::VersionsLost => {
+                "No current file needs them. List the versions with `coordinator fsck --unhealthy`. If no disk can \
+                 return, discard them with `coordinator file purge ID`, or let them expire."
+            }
+            Self::VersionsUnavailable => {
+                "No current file needs them. They can be restored when their nodes or disks return. List the \
+                 versions with `coordinator fsck --unhealthy`."
+            }
+            Self::HistoryTakesSpace => {
+                "`coordinator file purge FOLDER/` frees the history of a folder for good, and keeps its current \
+                 files. Deleting files frees no space until their versions expire or are purged."
+            }
+            Self::HistoryBudgetFull | Self::SharedHistoryFull => {
+                "Writes beyond it are refused. Free a folder's history with `coordinator file purge FOLDER/`, or \
+                 give it more room with `coordinator policy set FOLDER/ --history-budget SIZE`."
             }
             Self::UnderReplicated => {
                 "See `coordinator fsck --unhealthy` and `coordinator why file ID`. Failed uploads count \

@@ -60,7 +60,10 @@ impl ReplicaProblem {
                     "Everybody who reaches {addresses} can change data. Turn on TLS and permissions."
                 );
             }
-            Self::SettingsDiffer(_) => "Changed settings take effect once all replicas have them.",
+            Self::SettingsDiffer(_) => {
+                "Changed settings take effect once all replicas have them. A shorter retention also needs \
+                 `coordinator cluster apply-settings`."
+            }
         };
         advice.to_owned()
     }

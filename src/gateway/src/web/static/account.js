@@ -18,8 +18,11 @@ export const account = {
   named_files: [],
   /** In seconds; null if the coordinator is too old to say it. @type {number | null} */
   keep_deleted: null,
-  /** @type {{prefix: string, includes_file: boolean, quota: number, used: number, keep_deleted: number | null}[]} */
+  /** @type {{prefix: string, includes_file: boolean, quota: number, used: number, history: number, history_budget: number, keep_deleted: number | null}[]} */
   policies: [],
+  /** Bytes of the versions in all folders without a quota, and the budget for them. */
+  shared_history: 0,
+  shared_history_budget: 0,
   has_access_keys: false,
   /** The time of the gateway minus that of this browser, in milliseconds. */
   clockOffset: 0,
@@ -81,13 +84,29 @@ export function restorableUntil(ids) {
     : "";
 }
 
+/** Says what the earlier versions take of the budget that a folder has; nothing if there are none. @param {string} folder */
+function historyNote(folder) {
+  const policy = account.policies.find(
+    ({ prefix, quota, history_budget }) => (quota > 0 || history_budget > 0) && folder.startsWith(prefix),
+  );
+  const used = policy ? policy.history : account.shared_history;
+  if (!used) return "";
+  const room = policy
+    ? (policy.history_budget || policy.quota) + (policy.quota && policy.quota - policy.used)
+    : account.shared_history_budget;
+  const limit = room > 0 ? ` of ${size(room)}` : "";
+  const title = policy ? "Earlier versions of these files" : "Earlier versions in all folders without a quota";
+  return element("small", { title }, `${policy ? "History" : "Shared history"}: ${size(used)}${limit}`);
+}
+
 /** @param {string} folder */
 export function quotaMeter(folder) {
   const policy = quotaOf(folder);
-  if (!policy) return "";
+  const history = historyNote(folder);
+  if (!policy) return history && box("quota", history);
   const meter = element("progress", { max: policy.quota, value: policy.used, ariaLabel: "Used space" });
   meter.classList.toggle("full", policy.used > policy.quota * 0.9);
-  return box("quota", element("small", {}, `${size(policy.used)} of ${size(policy.quota)} used`), meter);
+  return box("quota", element("small", {}, `${size(policy.used)} of ${size(policy.quota)} used`), meter, history);
 }
 
 /** Finds the token in what people paste: the token, its file, or a link. @param {string} text */

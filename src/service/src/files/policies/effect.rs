@@ -5,10 +5,10 @@ use std::time::Instant;
 
 use zephyrfs_core::copies::Layout;
 use zephyrfs_core::engine::Freshness;
-use zephyrfs_core::id::{ChunkId, FileId};
+use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::repair::CodingRules;
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{AppliedPolicies, ChunkRow, FileRow};
+use zephyrfs_core::row::{AppliedPolicies, ChunkRow, Fate, FileRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_core::{ReadSet, View};
 
@@ -30,6 +30,12 @@ pub struct PolicyEffect {
     pub expiring_files: u64,
     /// The same for current files.
     pub expiring_current_files: u64,
+    /// Number of versions that would end earlier, at any time.
+    pub shortened_versions: u64,
+    /// Their size as history.
+    pub shortened_bytes: ByteSize,
+    /// Versions would end earlier, or may.
+    pub needs_confirmation: bool,
     /// Time until which the change can be taken back.
     pub ends_at: Timestamp,
     /// Versions are not spared until then.
@@ -201,6 +207,14 @@ impl Files {
                     let applied = new.policies.applied_to(id);
                     new.policies.count(&row.policies, row.size, -1);
                     new.policies.count(&applied, row.size, 1);
+                    let [planned, end] =
+                        [old, &*new].map(|rules| Retention::new(rules, lifetimes).end(id, row));
+                    let has_content = stage == Stage::Deleted && row.provenance.fate != Fate::Purged;
+                    if has_content && end.max(Some(now)) < planned {
+                        let effect = &mut estimate.effect;
+                        effect.shortened_versions += 1;
+                        effect.shortened_bytes = effect.shortened_bytes.plus(row.history_size());
+                    }
                 }
                 let expires = |id: &FileId, row: &FileRow| {
                     let [old, new] = [old, &*new].map(|rules| Retention::new(rules, lifetimes).end(id, row));

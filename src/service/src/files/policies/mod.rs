@@ -3,6 +3,7 @@
 mod coding;
 mod effect;
 mod prefix;
+mod shared_budget;
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Coverage, Policies, PolicySettings, Publicity};
-use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Command, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
@@ -39,8 +40,21 @@ pub struct PolicyDetails {
     pub settings: PolicySettings,
     /// Number and size of the files that count for its quota.
     pub usage: (u64, ByteSize),
+    /// Size of its versions, without those that count for the budget of a longer prefix.
+    pub history: ByteSize,
     /// The last change has not reached all files yet.
     pub is_pending: bool,
+}
+
+/// The policies that a caller may see.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PolicyList {
+    /// Ordered by prefix.
+    pub items: Vec<PolicyDetails>,
+    /// Size of the versions outside of the policies' budgets.
+    pub shared_history: ByteSize,
+    /// The budget that they share.
+    pub shared_budget: Option<ByteSize>,
 }
 
 /// Result of a change of a policy.
@@ -57,12 +71,14 @@ pub struct ChangedPolicy {
 }
 
 fn details(policies: &Policies, prefix: &str) -> Option<PolicyDetails> {
-    let row = policies.0.get(prefix).filter(|row| !row.is_removed())?;
+    let row = policies.0.get(prefix);
+    let row = row.filter(|row| !row.is_removed() && prefix != Policies::SHARED_BUDGET)?;
     Some(PolicyDetails {
         prefix: prefix.to_owned(),
         includes_file: row.coverage == Coverage::Name,
         settings: row.settings,
         usage: policies.usage(prefix),
+        history: ByteSize::new(row.history_bytes),
         is_pending: row.pending.is_some(),
     })
 }
@@ -79,6 +95,7 @@ fn visible_to(scope: &Scope, policy: PolicyDetails) -> Option<PolicyDetails> {
     let is_covered = |own: &String| spellings.iter().any(|prefix| own.starts_with(prefix));
     let settings = PolicySettings {
         quota: None,
+        history_budget: None,
         ..policy.settings
     };
     if !scope.prefixes()?.iter().any(is_covered) || settings == PolicySettings::default() {
@@ -87,12 +104,23 @@ fn visible_to(scope: &Scope, policy: PolicyDetails) -> Option<PolicyDetails> {
     Some(PolicyDetails {
         settings,
         usage: (0, ByteSize::ZERO),
+        history: ByteSize::ZERO,
         ..policy
     })
 }
 
+/// Returns true if a change gives some files below a prefix a shorter lifetime in a stage.
+fn shortens((old, new): (&View, &View), stage: Stage, prefix: &str) -> bool {
+    let (old, new) = (Retention::stored(old), Retention::stored(new));
+    new.lifetime(stage, prefix) < old.lifetime(stage, prefix)
+        || new.shortest_lifetime(stage, prefix) < old.shortest_lifetime(stage, prefix)
+}
+
 /// Returns where the files of a policy are.
 fn places(policies: &Policies, prefix: &str) -> Vec<(Stage, String)> {
+    if prefix == Policies::SHARED_BUDGET {
+        return vec![(Stage::Deleted, String::new())];
+    }
     policies
         .searched_starts(prefix)
         .into_iter()
@@ -105,20 +133,25 @@ impl Files {
     ///
     /// # Errors
     /// [`ServiceError`].
-    pub async fn list_policies(
-        &self,
-        context: RequestContext,
-    ) -> Result<At<Vec<PolicyDetails>>, ServiceError> {
+    pub async fn list_policies(&self, context: RequestContext) -> Result<At<PolicyList>, ServiceError> {
         let At {
             index,
             value: policies,
         } = self.base.policies(context.freshness, context.deadline).await?;
-        let value = policies
+        let items = policies
             .0
             .keys()
             .filter_map(|prefix| details(&policies, prefix))
             .filter_map(|policy| visible_to(&context.scope, policy))
             .collect();
+        let shared = policies.budget(Policies::SHARED_BUDGET);
+        let value = PolicyList {
+            items,
+            shared_history: shared.map_or(ByteSize::ZERO, |budget| budget.history),
+            shared_budget: shared
+                .map(|budget| budget.limit)
+                .filter(|limit| *limit != shared_budget::UNLIMITED),
+        };
         Ok(At { index, value })
     }
 
@@ -137,6 +170,10 @@ impl Files {
             self.base.settings().max_nodes_per_chunk,
             request,
         )?;
+        // Before the data version rises, no policy has a budget to clear, and no command can name one.
+        if change.history_budget == Some(None) && !self.base.has_version(Version::BUDGETS) {
+            change.history_budget = None;
+        }
         let idempotency = self.base.idempotency(&context, || {
             Fingerprinter::of("change_policy")
                 .text(&format!("{change:?}"))
@@ -166,8 +203,8 @@ impl Files {
         }
         let is_shorter = |new: &View| {
             Stage::ALL.into_iter().any(|stage| {
-                let lifetime = Retention::stored(new).lifetime(stage, &prefix);
-                lifetime.get() == 0 || lifetime < Retention::stored(&old.value).lifetime(stage, &prefix)
+                Retention::stored(new).lifetime(stage, &prefix).get() == 0
+                    || shortens((&old.value, new), stage, &prefix)
             })
         };
         let layout = new
@@ -178,6 +215,7 @@ impl Files {
             Some(layout) => self.obstacle_to(layout).await?,
             None => None,
         };
+        let ends_versions = change.keep_deleted == Some(Some(Millis::new(0)));
         // The command reports a rejection, or repeats its earlier result.
         let consequence = match new.ok().filter(is_shorter) {
             Some(new) => {
@@ -192,6 +230,13 @@ impl Files {
             .base
             .propose(Command::ChangePolicy(change), idempotency, deadline)
             .await?;
+        if ends_versions {
+            let time = APPLY_TIME.min(time_left(deadline) / 4);
+            let discarded = tokio::time::timeout(time, self.discard_versions_of(&prefix)).await;
+            if !matches!(discarded, Ok(Ok(()))) {
+                tracing::debug!(?discarded, prefix, "The leader will discard the versions");
+            }
+        }
         let mut policies = self.base.policies(local_at(index), deadline).await?;
         if policies
             .value
@@ -232,6 +277,8 @@ impl Files {
                 clock::now() + time,
             )
             .await?;
+        effect.needs_confirmation = effect.shortened_versions > 0
+            || !effect.is_complete && shortens((&old.value, &new), Stage::Deleted, prefix);
         if effect.saved < 0 {
             let needed = ByteSize::new(effect.saved.unsigned_abs());
             effect.notes.extend(self.note_about_space(needed).await?);
@@ -255,6 +302,7 @@ impl Files {
     pub(super) async fn apply_policies(&self, all: bool) -> Result<Vec<PolicySettings>, ServiceError> {
         let policies = self.base.policies(local(), None).await?;
         self.extend_to_other_forms(&policies.value).await?;
+        self.adjust_shared_budget(&policies.value).await?;
         for (prefix, row) in &policies.value.0 {
             if all || row.pending.is_some() {
                 self.apply_policy(prefix, &policies, None).await?;
@@ -312,7 +360,9 @@ impl Files {
         }
         if let Some(change) = policies.value.0.get(prefix).and_then(|row| row.pending) {
             apply(Vec::new(), Some((prefix.to_owned(), change))).await?;
-            tracing::info!(prefix, "Policy applied to existing files");
+            if prefix != Policies::SHARED_BUDGET {
+                tracing::info!(prefix, "Policy applied to existing files");
+            }
         }
         Ok(())
     }

@@ -198,6 +198,7 @@ pub(crate) fn policy_change(
         public,
         is_lifecycle_rule,
         data_shards,
+        history_budget,
     } = change;
     if requested.is_none()
         && keep_deleted.is_none()
@@ -206,10 +207,11 @@ pub(crate) fn policy_change(
         && encryption.is_none()
         && public.is_none()
         && data_shards.is_none()
+        && history_budget.is_none()
     {
         return invalid(
             "body",
-            "must have at least one of copies, data_shards, keep_deleted, expire_after, encryption, public and quota",
+            "must have at least one of copies, data_shards, keep_deleted, expire_after, encryption, public, history_budget and quota",
         );
     }
     let span = |text: String| match duration::parse(&text).filter(|span| *span <= MAX_KEEP) {
@@ -234,6 +236,9 @@ pub(crate) fn policy_change(
     let quota = quota
         .map(|quota| byte_size("quota", quota, u64::MAX))
         .transpose()?;
+    let history_budget = history_budget
+        .map(|budget| byte_size("history_budget", budget, u64::MAX))
+        .transpose()?;
     let data_shards = match data_shards.map(u8::try_from) {
         None => None,
         Some(Ok(data @ ..=MAX_DATA_SHARDS)) => Some(Some(data).filter(|data| *data > 0)),
@@ -242,6 +247,7 @@ pub(crate) fn policy_change(
     Ok(ChangePolicy {
         coverage: Coverage::Start,
         data_shards,
+        history_budget: history_budget.map(|budget| Some(budget).filter(|budget| *budget > ByteSize::ZERO)),
         public: public.map(|name| publicity(&name)).transpose()?,
         is_lifecycle_rule,
         prefix: plain_text("prefix", prefix, limits.for_files().max_id_length)?,

@@ -222,6 +222,8 @@ export const resize = (voters) => ({
 /** @returns {Action} */
 export const applySettings = () => ({
   ...ofCluster(["cluster", "apply-settings"], "cluster apply-settings", "the settings were applied"),
+  write: (_, force) => ({ method: "POST", path: ["cluster", "apply-settings"], query: force ? { force } : {}, body: {} }),
+  canForce: true,
   title: "Apply the settings of this replica?",
   button: "Apply settings",
   effects: [

@@ -40,7 +40,7 @@ export function credentials() {
 /**
  * Returns the address of a resource.
  * @param {string[]} segments not encoded
- * @param {Record<string, string | number | undefined>} [query]
+ * @param {Record<string, string | number | boolean | undefined>} [query]
  */
 export function address(segments, query = {}) {
   for (const segment of segments) {
@@ -97,7 +97,7 @@ export async function readVersion() {
  * @typedef {object} Write
  * @property {"POST" | "DELETE"} method
  * @property {string[]} path
- * @property {Record<string, number>} [query]
+ * @property {Record<string, number | boolean>} [query]
  * @property {object} [body]
  * @property {string} [key] idempotency key
  */

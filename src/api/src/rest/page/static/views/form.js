@@ -121,7 +121,7 @@ export function parseSize(text) {
   const [, number, letter = "", binary] = /^(\d+(?:\.\d+)?)\s*([kmgtp]?)(i?)b$/i.exec(text) ?? [];
   const bytes = Math.round(Number(number) * (binary ? 1024 : 1000) ** ["", ..."kmgtp"].indexOf(letter.toLowerCase()));
   if (!Number.isSafeInteger(bytes) || bytes < 1)
-    throw new InvalidInput("Write the quota with a unit, such as 10 GiB or 500 MB.");
+    throw new InvalidInput("Write the size with a unit, such as 10 GiB or 500 MB.");
   return bytes;
 }
 

@@ -8,7 +8,7 @@ import { itemsOf } from "../paging.js";
 import { state } from "../state.js";
 import { formButton, InvalidInput, parseFolder, parseSize, secret } from "./form.js";
 import { actionButton, detailsLink } from "./parts.js";
-import { editFolder, startOf } from "./policies.js";
+import { consequences, editFolder, startOf } from "./policies.js";
 
 /**
  * @typedef {import("../types.d.ts").TokenRecord} Token
@@ -94,13 +94,17 @@ const addUser = (tokens, policies) => ({
     const quota = parseSize(value("quota"));
     const keep_deleted = value("keep_deleted");
     const address = fileManager(value("address"));
+    const body = { prefix: folder, ...(quota && { quota }), ...(keep_deleted && { keep_deleted }) };
     const add = async () => {
       // The quota comes first, so that no user is ever without it.
-      const body = { prefix: folder, ...(quota && { quota }), ...(keep_deleted && { keep_deleted }) };
       if (quota || keep_deleted) await change({ method: "POST", path: ["policies"], body });
       return createLink({ name, role: value("role"), prefixes: [folder] }, address);
     };
     const warnings = await overlaps(folder, tokens);
+    if (keep_deleted) {
+      const { effect } = await change({ method: "POST", path: ["policies"], body: { ...body, dry_run: true } });
+      if (effect.needs_confirmation) warnings.push(...consequences(effect, body).map(String));
+    }
     if (!warnings.length) return add();
     if (quota) warnings.push(`The quota of ${size(quota)} applies to the whole folder, and replaces any that it has.`);
     if (keep_deleted)

@@ -22,7 +22,7 @@ const PUBLIC = {
 };
 
 /** A request with these values clears all settings. */
-const UNSET = { quota: 0, copies: 0, data_shards: 0, keep_deleted: "", expire_after: "", encryption: "", public: "" };
+const UNSET = { quota: 0, history_budget: 0, copies: 0, data_shards: 0, keep_deleted: "", expire_after: "", encryption: "", public: "" };
 
 /** Returns the prefix of a policy as an operator writes it. @param {Policy} policy */
 function written({ prefix, includes_file }) {
@@ -43,9 +43,12 @@ const parsePrefix = (typed) => (typed === "/" || typed.endsWith("*") ? typed : p
 const titleOf = (prefix) => (["", "/", "*"].includes(prefix) ? "all files" : escaped(prefix));
 
 /** @param {Settings} policy */
-function summary({ quota, used_bytes, copies, data_shards, keep_deleted, expire_after, encryption, public: access }) {
+function summary(policy) {
+  const { quota, used_bytes, copies, data_shards, keep_deleted, expire_after, encryption, public: access } = policy;
   const parts = [
     quota && (used_bytes === undefined ? `quota ${size(quota)}` : `${size(used_bytes)} of ${size(quota)} used`),
+    policy.history_bytes && used_bytes !== undefined && `${size(policy.history_bytes)} of history`,
+    policy.history_budget && `history budget ${size(policy.history_budget)}`,
     copies && counted(copies, "copy", "copies"),
     data_shards && (data_shards === 1 ? "whole copies" : `${data_shards} data shards`),
     keep_deleted && `deleted files kept for ${keep_deleted}`,
@@ -57,7 +60,7 @@ function summary({ quota, used_bytes, copies, data_shards, keep_deleted, expire_
 }
 
 /** @param {import("../types.d.ts").PolicyEffect} effect @param {Settings} changes */
-function consequences(effect, changes) {
+export function consequences(effect, changes) {
   const until = moment(effect.ends_at);
   return [
     effect.bytes_to_copy && `Repair will copy ${size(effect.bytes_to_copy)}.`,
@@ -66,6 +69,8 @@ function consequences(effect, changes) {
     effect.bytes_saved < 0 && `The conversion will take up ${size(-effect.bytes_saved)} more.`,
     effect.conversion_traffic && `Nodes will exchange about ${size(effect.conversion_traffic)} for it.`,
     effect.nodes_needed && `Each coded chunk needs ${effect.nodes_needed} nodes, and one more to replace a lost one.`,
+    effect.shortened_versions &&
+      `${counted(effect.shortened_versions, "earlier version")} (${size(effect.shortened_bytes)}) will be destroyed sooner than planned.`,
     effect.expiring_files && `${counted(effect.expiring_files, "deleted version")} will be gone for good by ${until}.`,
     effect.expiring_current_files && `${counted(effect.expiring_current_files, "file")} will be deleted by ${until}.`,
     changes.expire_after && `From now on, each file is deleted ${changes.expire_after} after its last write.`,
@@ -105,6 +110,7 @@ function differences(wanted, old) {
 function edit(policy) {
   const old = policy ?? UNSET;
   const quota = old.quota ? size(old.quota) : "";
+  const budget = old.history_budget ? size(old.history_budget) : "";
   const folder = {
     name: "folder",
     label: "Folder",
@@ -127,6 +133,12 @@ function edit(policy) {
       },
       { name: "keep_deleted", label: "Keep deleted files for", value: old.keep_deleted, hint: "Such as 30d or 12h." },
       {
+        name: "history_budget",
+        label: "History budget",
+        value: budget,
+        hint: "Room for earlier versions. If it is empty, it equals the quota.",
+      },
+      {
         name: "expire_after",
         label: "Delete files after",
         value: old.expire_after,
@@ -146,6 +158,7 @@ function edit(policy) {
       if (!/^[1-6]?$/.test(value("data_shards"))) throw new InvalidInput("The number of data shards must be 1 to 6.");
       const wanted = {
         quota: value("quota") === quota ? old.quota : parseSize(value("quota")),
+        history_budget: value("history_budget") === budget ? old.history_budget : parseSize(value("history_budget")),
         copies: Number(value("copies")),
         data_shards: Number(value("data_shards")),
         keep_deleted: value("keep_deleted"),
@@ -163,7 +176,7 @@ function edit(policy) {
 /** Edits the policy of a folder, which may have none yet. @param {string} prefix @param {Policy[]} all */
 export function editFolder(prefix, all) {
   const place = { prefix: startOf(prefix), includes_file: !/[*/]$/.test(prefix) };
-  const none = { ...UNSET, ...place, files: 0, used_bytes: 0, is_pending: false, is_lifecycle_rule: false };
+  const none = { ...UNSET, ...place, files: 0, used_bytes: 0, history_bytes: 0, is_pending: false, is_lifecycle_rule: false };
   return edit(all.find((policy) => policy.prefix === place.prefix) ?? none);
 }
 

@@ -43,6 +43,9 @@ function answer(affected, doubt, total) {
     const meaning = `${HEALTH[worst]}${files ? "" : " It may belong to an upload or a deleted file, which are not listed."}`;
     return [worst, `${subject} ${worst}`, doubt ? `These counts may be old. ${doubt}` : meaning];
   }
+  if (problemCount("versions_lost") || problemCount("versions_unavailable")) {
+    return ["warning", "Some earlier versions cannot be read", doubt || "`coordinator fsck --unhealthy` lists them."];
+  }
   if (doubt || total === undefined) return ["unknown", "The health of the files is unknown", doubt];
   if (total === 0) return ["unknown", "No files yet", "Store one with `coordinator file put`."];
   if (problemCount("poorly_spread")) {
@@ -80,6 +83,7 @@ function figures(current) {
     ${figure("May fail", graded(current?.may_fail))}
     ${figure("Repair", repair(current))}
     ${figure("Usable capacity", [current ? `about ${size(current.usable_bytes)} free` : badge("unknown"), used])}
+    ${current?.history_bytes ? figure("History", [size(current.history_bytes), "in earlier versions"]) : nothing}
     ${figure("Failed disks", failedDisks())}
     ${figure("Last backup", current ? backup(current) : UNKNOWN)}
     ${cluster?.engine === "raft" ? figure("Replicas verified", verification(cluster)) : nothing}

@@ -1,0 +1,212 @@
+//! `coordinator file purge`: discards versions for good.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde::Serialize;
+use zephyrfs_client::Outcome;
+use zephyrfs_proto::coordinator::{PurgeVersionsRequest, PurgeVersionsResponse};
+
+use super::report;
+use crate::exit::CliError;
+use crate::session::Session;
+use crate::{display, question, values};
+
+/// The coordinator works on a folder for a part of each request's time.
+const FOLDER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Options of `file purge`.
+#[derive(Debug, Args)]
+pub(crate) struct PurgeArgs {
+    /// Id of a file, or of a folder with a final slash; / for all files
+    #[arg(value_parser = values::id)]
+    pub(super) id: String,
+    /// The id is a folder, even without a final slash
+    #[arg(short, long)]
+    recursive: bool,
+    /// Erase the current files of the folder too
+    #[arg(long)]
+    delete: bool,
+    /// Change nothing, and count the versions
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before a folder is purged
+    #[arg(long)]
+    yes: bool,
+}
+
+/// What the purge of a folder destroys.
+#[derive(Debug, Default, Serialize)]
+struct PurgedFolder {
+    versions: i64,
+    /// Size of the versions as history.
+    bytes: i64,
+    /// Current files, links and folders.
+    deleted: usize,
+    deleted_bytes: u64,
+}
+
+/// Runs the command.
+///
+/// # Errors
+/// `Rejected` without a confirmation; `NotFound` if there is nothing to purge; any [`CliError`] of a request.
+pub(super) async fn run(args: PurgeArgs, session: &mut Session<'_>) -> Result<(), CliError> {
+    let is_folder = args.recursive || args.id.is_empty() || args.id.ends_with('/');
+    if is_folder {
+        return purge_folder(&args, session).await;
+    }
+    if args.delete {
+        return Err(CliError::Local(
+            "--delete needs a folder, with a final slash; for a file, run `coordinator file delete` first"
+                .to_owned(),
+        ));
+    }
+    purge_file(args, session).await
+}
+
+async fn purge_file(
+    PurgeArgs { id, dry_run, .. }: PurgeArgs,
+    session: &mut Session<'_>,
+) -> Result<(), CliError> {
+    let name = display::text(&id);
+    let render = |purged: PurgeVersionsResponse| {
+        let verb = if dry_run { "Would purge" } else { "Purged" };
+        let mut text = format!("{verb} {} of {name}\n", versions(purged.versions));
+        if purged.has_current {
+            text.push_str("The current file stays. To remove it too, delete it and purge again.\n");
+        }
+        text
+    };
+    let request = PurgeVersionsRequest {
+        file_id: id,
+        dry_run,
+        ..PurgeVersionsRequest::default()
+    };
+    let purged = session.show(session.api().purge_versions(&request), render).await;
+    if matches!(purged, Err(CliError::NotFound(_))) {
+        session.output.note("to purge a folder, add a final slash");
+    }
+    purged
+}
+
+async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(), CliError> {
+    session.set_default_timeout(FOLDER_TIMEOUT);
+    let folder = format!("{}/", args.id.strip_suffix('/').unwrap_or(&args.id));
+    let name = display::escaped(&folder);
+    if args.delete && folder == "/" {
+        return Err(CliError::Local(
+            "--delete would erase all files of the cluster; name a folder".to_owned(),
+        ));
+    }
+    let mut planned = purge_versions(&folder, true, session).await?;
+    if args.delete {
+        match session
+            .catalogue()?
+            .delete_folder(&folder, true)
+            .await
+            .map_err(CliError::from)
+        {
+            Ok(report) => {
+                planned.deleted = report.with(Outcome::Deleted).count();
+                planned.deleted_bytes = report.with(Outcome::Deleted).map(|change| change.size).sum();
+            }
+            Err(CliError::NotFound(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    // A typo must not look like an erased folder.
+    if planned.versions == 0 && planned.deleted == 0 {
+        return Err(CliError::NotFound(format!(
+            "{name} has no versions to purge; see `coordinator file list --deleted`"
+        )));
+    }
+    let plan = planned.describe(&name);
+    let remainder = if args.delete { "" } else { "Current files stay.\n" };
+    if args.dry_run {
+        return session
+            .output
+            .result(&planned, |_| format!("Would purge {plan}\n{remainder}"));
+    }
+    if !args.yes && !question::confirm(&format!("Purge {plan}? This cannot be undone.")) {
+        return Err(CliError::Rejected(format!(
+            "this would destroy {plan} for good; nothing was changed. To confirm, add --yes"
+        )));
+    }
+    if planned.deleted > 0 {
+        let deletion = session.catalogue()?.delete_folder(&folder, false).await?;
+        if !deletion.failures.is_empty() {
+            session
+                .output
+                .note("no version was purged, because some files are left");
+            return report::print(session, report::DELETE, &folder, false, deletion);
+        }
+    }
+    let purged = PurgedFolder {
+        deleted: planned.deleted,
+        deleted_bytes: planned.deleted_bytes,
+        ..purge_versions(&folder, false, session).await?
+    };
+    let size = display::size(purged.bytes);
+    session.output.result(&purged, |purged| {
+        let deleted = match purged.deleted {
+            0 => String::new(),
+            count => format!("Deleted current entries: {count}\n"),
+        };
+        format!(
+            "{deleted}Purged {} ({size}) of {name}\n{remainder}",
+            versions(purged.versions)
+        )
+    })
+}
+
+/// Purges or counts all pages of a folder's versions.
+async fn purge_versions(
+    folder: &str,
+    dry_run: bool,
+    session: &mut Session<'_>,
+) -> Result<PurgedFolder, CliError> {
+    let mut total = PurgedFolder::default();
+    let mut request = PurgeVersionsRequest {
+        file_id: folder.to_owned(),
+        dry_run,
+        recursive: true,
+        page_token: None,
+    };
+    loop {
+        let page = session
+            .send(session.api().purge_versions(&request))
+            .await?
+            .read()?;
+        total.versions = total.versions.saturating_add(page.versions);
+        total.bytes = total.bytes.saturating_add(page.bytes);
+        if page.next_page_token.is_none() {
+            return Ok(total);
+        }
+        if page.next_page_token == request.page_token {
+            return Err(CliError::Local(
+                "the purge is incomplete: a page refers to itself".to_owned(),
+            ));
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
+impl PurgedFolder {
+    fn describe(&self, folder: &str) -> String {
+        let history = format!("{} ({})", versions(self.versions), display::size(self.bytes));
+        if self.deleted == 0 {
+            return format!("{history} of {folder}");
+        }
+        let size = display::size(self.deleted_bytes.cast_signed());
+        let noun = if self.deleted == 1 { "entry" } else { "entries" };
+        format!(
+            "{history} and {} current {noun} ({size}) of {folder}",
+            self.deleted
+        )
+    }
+}
+
+fn versions(count: i64) -> String {
+    let plural = if count == 1 { "" } else { "s" };
+    format!("{count} version{plural}")
+}
