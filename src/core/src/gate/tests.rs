@@ -120,6 +120,16 @@ fn twin_that_is_moved_onto_a_file_cannot_make_it_unreadable() {
     }
 }
 
+/// Files without an owner count as uploaded, because those from before data version 17 have no mark.
+#[test]
+fn owner_that_claims_an_uploaded_file_does_not_shorten_its_history() {
+    let mut world = world_with(HASH);
+    let claim = file("f", HASH).with(|file| file.owner = Some("n1".into()));
+    world.apply(claim).unwrap();
+    let claimed = world.file("f").unwrap();
+    assert!(claimed.owner.is_some() && claimed.is_uploaded());
+}
+
 #[test]
 fn command_that_forgets_to_ask_is_rejected() {
     let mut world = world_with(HASH);

@@ -26,7 +26,8 @@ pub(crate) fn may_end(
         (Stage::Upload, _) | (Stage::Deleted, Mandate::Purge) => true,
         (Stage::Current, Mandate::Write(keep_for)) => !is_kept(file, row, keep_for, (view, context)),
         (Stage::Current, Mandate::Expiry(lifetimes)) => {
-            !is_kept(file, row, lifetimes.deleted, (view, context))
+            let keep_for = Retention::new(view, lifetimes).lifetime(Stage::Deleted, file.as_str());
+            !is_kept(file, row, keep_for, (view, context))
         }
         (Stage::Deleted, Mandate::Expiry(lifetimes)) => {
             Retention::new(view, lifetimes).has_expired(file, row, context.now)
@@ -146,6 +147,7 @@ pub(super) fn check(
         let has_same_attributes = old.attributes == new.attributes && old.metadata == new.metadata;
         old.has_same_content(new)
             && has_same_sizes(old, new, stored_size)
+            && (new.is_uploaded() || !old.is_uploaded())
             && (has_same_attributes || old.attributes_id() == new.attributes_id())
     };
     for mutation in mutations {

@@ -173,6 +173,13 @@ impl FileRow {
             || self.metadata.is_some()
     }
 
+    /// Keeps an uploaded file uploaded when its version goes on in this row, which may have an owner.
+    pub(crate) const fn inherit_retention(&mut self, earlier: &Self) {
+        if earlier.is_uploaded() && !self.is_uploaded() {
+            self.provenance.is_uploaded = true;
+        }
+    }
+
     /// Returns the bytes that a version takes as history, or its whole size if they are not measured yet.
     pub fn history_size(&self) -> ByteSize {
         self.provenance.history_bytes.unwrap_or(self.size)

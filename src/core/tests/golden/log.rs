@@ -689,3 +689,15 @@ fn commands_with_content_of_version_16() {
         &commands.map(|command| (command.name().to_owned(), command)),
     );
 }
+
+#[test]
+fn cluster_updates_of_version_17() {
+    let commands = [
+        Command::UpdateCluster(UpdateCluster::BackedUp(Some(time(1)))),
+        Command::UpdateCluster(UpdateCluster::DeleteWaiting { until: time(1) }),
+    ];
+    crate::fixture::compare(
+        include_str!("cluster_update_17.hex"),
+        &commands.map(|command| (command.name().to_owned(), command)),
+    );
+}

@@ -201,6 +201,7 @@ impl ComposeFile {
         if let Some(same) = same.filter(|_| context.has_gate()) {
             // Otherwise, an author who has only named the chunks could lock the readers of the file out.
             row.provenance.is_unproven &= same.provenance.is_unproven;
+            row.inherit_retention(same);
         }
         let outcome = match (known, same) {
             (None, _) => FileOutcome::New,

@@ -172,6 +172,9 @@ impl RegisterFile {
                 |known| known.provenance.clone(),
             ),
         };
+        if let Some(same) = same.filter(|_| context.has_gate()) {
+            file.inherit_retention(same);
+        }
         if context.records_history() && same.is_none() {
             file.provenance.named_since = known.map(FileRow::named_since);
         }
@@ -295,6 +298,9 @@ impl RegisterFile {
             owner: self.owner.clone(),
             ..known.clone()
         };
+        if context.has_gate() {
+            renamed.inherit_retention(known);
+        }
         // Elsewhere a repeated registration writes nothing: nodes send all their files at each start.
         if view.policies.expire_after(&self.file).is_some() {
             renamed.provenance.rewritten_at = Some(context.now);
