@@ -15,7 +15,7 @@ def test_refusal_has_its_cause_and_remedy_in_http_and_s3(network, gateway, s3, b
     for _ in range(2):
         s3.put_object(Bucket=bucket, Key="mail", Body=os.urandom(3000))
 
-    with pytest.raises(ClientError, match="history budget.*coordinator file purge"):
+    with pytest.raises(ClientError, match=r"history budget.*coordinator file purge"):
         s3.put_object(Bucket=bucket, Key="mail", Body=os.urandom(3000))
     refused = requests.put(f"{gateway.http}/files/{bucket}/mail", data=os.urandom(3000))
     assert refused.status_code == 507

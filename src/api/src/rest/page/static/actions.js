@@ -222,7 +222,7 @@ export const resize = (voters) => ({
 /** @returns {Action} */
 export const applySettings = () => ({
   ...ofCluster(["cluster", "apply-settings"], "cluster apply-settings", "the settings were applied"),
-  write: (_, force) => ({ method: "POST", path: ["cluster", "apply-settings"], query: force ? { force } : {}, body: {} }),
+  write: (_, force) => ({ method: "POST", path: ["cluster", "apply-settings"], query: { force }, body: {} }),
   canForce: true,
   title: "Apply the settings of this replica?",
   button: "Apply settings",

@@ -53,7 +53,9 @@ async function createLink({ name, role, prefixes }, address) {
 /** Says who and what is in a folder already. @param {string} folder @param {Token[]} tokens */
 async function overlaps(folder, tokens) {
   const isNear = (/** @type {string} */ prefix) => prefix.startsWith(folder) || folder.startsWith(prefix);
-  const others = [...new Set(tokens.filter(({ prefixes }) => prefixes.map(startOf).some(isNear)).map(({ name }) => name))];
+  const others = [
+    ...new Set(tokens.filter(({ prefixes }) => prefixes.map(startOf).some(isNear)).map(({ name }) => name)),
+  ];
   const items = await itemsOf((page_token) => read(["files"], { prefix: folder, page_token }), 1);
   return [
     others.length ? `This folder will be shared with ${names(others)}.` : "",

@@ -22,7 +22,16 @@ const PUBLIC = {
 };
 
 /** A request with these values clears all settings. */
-const UNSET = { quota: 0, history_budget: 0, copies: 0, data_shards: 0, keep_deleted: "", expire_after: "", encryption: "", public: "" };
+const UNSET = {
+  quota: 0,
+  history_budget: 0,
+  copies: 0,
+  data_shards: 0,
+  keep_deleted: "",
+  expire_after: "",
+  encryption: "",
+  public: "",
+};
 
 /** Returns the prefix of a policy as an operator writes it. @param {Policy} policy */
 function written({ prefix, includes_file }) {
@@ -176,7 +185,15 @@ function edit(policy) {
 /** Edits the policy of a folder, which may have none yet. @param {string} prefix @param {Policy[]} all */
 export function editFolder(prefix, all) {
   const place = { prefix: startOf(prefix), includes_file: !/[*/]$/.test(prefix) };
-  const none = { ...UNSET, ...place, files: 0, used_bytes: 0, history_bytes: 0, is_pending: false, is_lifecycle_rule: false };
+  const none = {
+    ...UNSET,
+    ...place,
+    files: 0,
+    used_bytes: 0,
+    history_bytes: 0,
+    is_pending: false,
+    is_lifecycle_rule: false,
+  };
   return edit(all.find((policy) => policy.prefix === place.prefix) ?? none);
 }
 
