@@ -130,7 +130,7 @@ fn full_node_stops_uploads_only_if_their_copies_need_it() {
 #[test]
 fn policy_without_a_star_is_named_while_it_covers_a_neighbour() {
     in_virtual_time(async {
-        let scene = Scene::with_file(3, 1, 3).await;
+        let mut scene = Scene::with_file(3, 1, 3).await;
         // Only a lifecycle rule still creates a policy as release 0.19 did.
         let rule = json!({"prefix": "ana", "expire_after": "9d", "is_lifecycle_rule": true});
         scene.post(&["policies"], rule).await;
