@@ -155,7 +155,7 @@ export async function withContents(entries, at) {
   /** @type {Map<string, Entry>} */
   const found = new Map();
   for (const entry of entries) {
-    const contents = entry.id.endsWith("/") 
+    const contents = entry.id.endsWith("/")
       ? await allEntries({ folder: entry.id, deep: true, at })
       : [{ ...entry, version: await versionOf(entry) }];
     for (const each of contents) found.set(each.id, each);
