@@ -261,6 +261,26 @@ mod tests {
     }
 
     #[test]
+    fn older_policy_is_extended_once_unless_it_would_publish_files_or_has_a_twin() {
+        let mut world = World::with_nodes(["n1"]);
+        world.set_version(Version(16));
+        let prefixes = ["private/\u{e4}/", "public/\u{e4}/", "plain/", TYPED, FROM_MAC];
+        let mut policies = Policies::default();
+        for prefix in prefixes {
+            let public = if prefix.starts_with("public") {
+                Publicity::On
+            } else {
+                Publicity::Off
+            };
+            policies = set(&mut world, prefix, public);
+        }
+        let are_due = prefixes.map(|prefix| policies.extends_by_itself(prefix));
+        assert_eq!(are_due, [true, false, false, false, false]);
+        world.set_version(Version::UNICODE_FORMS);
+        assert!(!set(&mut world, prefixes[0], Publicity::Off).extends_by_itself(prefixes[0]));
+    }
+
+    #[test]
     fn inner_policy_wins_although_its_form_has_fewer_bytes() {
         let mut world = World::with_nodes(["n1"]);
         let file = format!("{FROM_MAC}x/plan");

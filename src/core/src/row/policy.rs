@@ -360,6 +360,19 @@ impl Policies {
         !prefix.is_ascii() && self.look_alike(prefix).is_none()
     }
 
+    /// Returns true if the leader should extend an older policy to the other forms of its prefix. One that would publish or delete
+    /// those files waits until an operator changes it.
+    pub fn extends_by_itself(&self, prefix: &str) -> bool {
+        let Some(row) = self.0.get(prefix) else {
+            return false;
+        };
+        let settings = row.settings;
+        let is_harmless = settings.public.unwrap_or_default() == Publicity::Off
+            && settings.expire_after.is_none()
+            && settings.keep_deleted.is_none_or(|span| span.get() > 0);
+        is_harmless && !row.ignores_form && !row.is_removed() && self.may_ignore_form(prefix)
+    }
+
     /// Returns a prefix with and without a leading slash.
     pub fn spellings(prefix: &str) -> Vec<String> {
         match without_slash(prefix) {

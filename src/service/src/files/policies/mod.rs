@@ -12,7 +12,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{Coverage, Policies, PolicySettings, Publicity};
+use zephyrfs_core::row::{Coverage, Policies, PolicySettings};
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_core::{Command, View};
 use zephyrfs_proto::coordinator as wire;
@@ -311,18 +311,13 @@ impl Files {
         Ok(policies.value.0.values().map(|row| row.settings).collect())
     }
 
-    /// Lets the policies of earlier releases cover the ids that look like their prefixes. One that would publish or delete those
-    /// files waits until an operator changes it.
+    /// Lets the policies of earlier releases cover the ids that look like their prefixes.
     async fn extend_to_other_forms(&self, policies: &Policies) -> Result<(), ServiceError> {
         if !self.base.has_version(Version::UNICODE_FORMS) {
             return Ok(());
         }
-        for (prefix, row) in &policies.0 {
-            let settings = row.settings;
-            let is_harmless = settings.public.unwrap_or_default() == Publicity::Off
-                && settings.expire_after.is_none()
-                && settings.keep_deleted.is_none_or(|span| span.get() > 0);
-            if is_harmless && !row.ignores_form && !row.is_removed() && policies.may_ignore_form(prefix) {
+        for prefix in policies.0.keys() {
+            if policies.extends_by_itself(prefix) {
                 let change = ChangePolicy {
                     prefix: prefix.clone(),
                     ..ChangePolicy::default()
