@@ -45,6 +45,9 @@ async function offerFileIfStored(id) {
 
 export const now = () => Date.now() + account.clockOffset;
 
+/** A policy covers both forms of an accent. @param {string} prefix @param {string} id */
+const covers = (prefix, id) => id.normalize().startsWith(prefix.normalize());
+
 /** @param {string} id */
 export const canRead = (id) => account.readable.some((prefix) => id.startsWith(prefix));
 
@@ -66,14 +69,13 @@ export function ownSubfolders(folder) {
 /** Returns the seconds for which a deleted file can be restored; infinity if that is not known. @param {string} id */
 export function keptFor(id) {
   const policy = account.policies.find(
-    ({ prefix, includes_file, keep_deleted }) =>
-      keep_deleted !== null && (includes_file ? `${id}/` : id).startsWith(prefix),
+    ({ prefix, includes_file, keep_deleted }) => keep_deleted !== null && covers(prefix, includes_file ? `${id}/` : id),
   );
   return policy?.keep_deleted ?? account.keep_deleted ?? Infinity;
 }
 
 /** @param {string} folder */
-export const quotaOf = (folder) => account.policies.find(({ prefix, quota }) => quota > 0 && folder.startsWith(prefix));
+export const quotaOf = (folder) => account.policies.find(({ prefix, quota }) => quota > 0 && covers(prefix, folder));
 
 /** Says until when files could be restored if they were deleted or replaced now. @param {string[]} ids */
 export function restorableUntil(ids) {
@@ -87,7 +89,7 @@ export function restorableUntil(ids) {
 /** Says what the earlier versions take of the budget that a folder has; nothing if there are none. @param {string} folder */
 function historyNote(folder) {
   const policy = account.policies.find(
-    ({ prefix, quota, history_budget }) => (quota > 0 || history_budget > 0) && folder.startsWith(prefix),
+    ({ prefix, quota, history_budget }) => (quota > 0 || history_budget > 0) && covers(prefix, folder),
   );
   const used = policy ? policy.history : account.shared_history;
   if (!used) return "";

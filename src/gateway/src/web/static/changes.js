@@ -159,7 +159,9 @@ async function relocate(selection, folder, newIdOf, isRenaming = false) {
   });
   /** @param {typeof moves} done */
   const moveBack = (done) =>
-    changeAll(["Putting back", "Put back"], done, ({ id, to }) => post("move", { id: to, to: id, allow_weaker_policy: true }));
+    changeAll(["Putting back", "Put back"], done, ({ id, to }) =>
+      post("move", { id: to, to: id, allow_weaker_policy: true }),
+    );
   // Moving back would not bring back a replaced file, or the entry of a merged folder.
   const isReversible = moves.every(({ to }) => !taken.ids.has(to));
   await changeAll(
