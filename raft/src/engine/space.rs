@@ -8,6 +8,9 @@ use zephyrfs_proto::peer::{AppendRequest, Replica};
 use super::RaftEngine;
 use super::cluster::Members;
 
+/// Committed entries that a full follower may still fetch, such as those that it has missed during a restart.
+const MAX_MISSED_ENTRIES: u64 = 32;
+
 impl<R: AsyncRuntime> RaftEngine<R> {
     /// As the leader, refuses a command for which the disks have no room. The reserve is left for commands that add no data.
     pub(super) fn check_space(&self, command: &Command) -> Result<(), EngineError> {
@@ -62,17 +65,12 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     /// As a follower, decides whether to store the entries of a request.
     ///
     /// A cluster that is read-only must still commit what was under way, and the first entry of each leader, or it could not serve
-    /// reads either. Those are few, so the ballast has room for them. It has none for catching up.
+    /// reads either. Those are few, so the ballast has room for them. It has none for a long backlog.
     pub(super) fn takes_entries(&self, request: &AppendRequest) -> bool {
         let are_needed = || {
-            let first = request
-                .previous
-                .map_or(0, |previous| previous.index.saturating_add(1));
-            let end = first.saturating_add(request.entries.len() as u64);
-            let is_open = request
-                .committed
-                .is_none_or(|committed| committed.index.saturating_add(1) < end);
-            is_open && self.members().are_read_only()
+            let stored = request.previous.map_or(0, |previous| previous.index);
+            let committed = request.committed.map_or(0, |committed| committed.index);
+            committed.saturating_sub(stored) <= MAX_MISSED_ENTRIES && self.members().are_read_only()
         };
         let are_taken = self.disk.space().has_room_for_log() || are_needed();
         self.leader_contact.record_entries(are_taken);

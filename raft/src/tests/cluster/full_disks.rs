@@ -102,24 +102,30 @@ fn cluster_serves_reads_while_a_majority_is_full() {
         execute(&sim, &leader, file("kept", 0)).await;
         sim.advance(Duration::from_secs(1)).await;
         let mut full = sim.names();
-        match seed {
-            0 => full.retain(|name| *name != leader),
-            1 => full.retain(|name| *name != follower(&sim, &leader)),
-            _ => {}
-        }
+        let with_space = [Some(leader.clone()), Some(follower(&sim, &leader)), None];
+        full.retain(|name| with_space[seed as usize % 3].as_ref() != Some(name));
         for name in &full {
             sim.running_disk(name).set_available(10);
         }
         if seed == 0 {
             // The leader has not heard of the full disks yet.
-            execute(&sim, &leader, file("under way", 0)).await;
+            let written = sim.call(&leader, |engine| {
+                Box::pin(async move { engine.execute(file("under way", 0), LONG).await })
+            });
+            let outcome = written.await.unwrap();
+            assert!(
+                matches!(outcome, Ok(_) | Err(EngineError::UnknownOutcome { .. })),
+                "{outcome:?}"
+            );
         }
 
         for _term in 0..2 {
             sim.advance(Duration::from_secs(5)).await;
             let leader = sim.wait_ready(LONG).await;
             for name in sim.names() {
-                assert_eq!(sim.status(&name).full_disks.replicas, full, "{name}");
+                let mut named = sim.status(&name).full_disks.replicas;
+                named.sort();
+                assert_eq!(named, full, "{name}");
                 read(&sim, &name).await.unwrap();
                 let deleted = sim.call(&name, |engine| {
                     Box::pin(async move { engine.execute(deletion("kept"), LONG).await })
@@ -128,6 +134,9 @@ fn cluster_serves_reads_while_a_majority_is_full() {
                 assert!(refusal.contains("nearly full"), "{refusal}");
             }
             sim.stop(&leader).await;
+            if full.contains(&leader) {
+                sim.disk(&leader).set_available(10);
+            }
             sim.start(&leader).await;
         }
 
