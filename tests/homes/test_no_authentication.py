@@ -12,13 +12,14 @@ REFUSED = "auth.trusted_networks"
 
 
 def start_coordinator(host, env=None, binaries=BINARIES):
-    process = host.start("coordinator", [binaries / "coordinator"], env)
+    process = host.start("coordinator", [binaries / "coordinator"], env, cwd=host.directory)
     process.wait_for_log("Coordinator ready")
     return process
 
 
 def start_store(host, coordinator, *options):
-    return host.start("store", [BINARIES / "store", f"--coordinator={coordinator}:8080", "--data=disk", *options])
+    command = [BINARIES / "store", f"--coordinator={coordinator}:8080", "--data=disk", *options]
+    return host.start("store", command, cwd=host.directory)
 
 
 def stop(process):
