@@ -262,9 +262,9 @@ impl<'v> Retention<'v> {
     pub fn history_starts(&self, prefix: &'v str, now: Timestamp) -> Vec<(Timestamp, &'v str)> {
         let inner = self.policies.below(prefix).map(|(inner, _)| inner.as_str());
         let prefixes = std::iter::once(prefix).chain(inner);
-        prefixes
-            .map(|prefix| (self.history_start(prefix, now), prefix))
-            .collect()
+        // A policy for the file with that very id says nothing about the longer ids.
+        let start_below = |prefix: &str| self.history_start(&format!("{prefix}\0"), now);
+        prefixes.map(|prefix| (start_below(prefix), prefix)).collect()
     }
 }
 

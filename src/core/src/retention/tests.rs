@@ -4,7 +4,7 @@ use crate::command::{
 };
 use crate::encoding::Version;
 use crate::id::{FileId, Stage};
-use crate::row::{DataSettings, Fate};
+use crate::row::{Coverage, DataSettings, Fate};
 use crate::testing::{NewFile, World, locations};
 use crate::units::{Millis, Timestamp};
 use crate::{ReadSet, View};
@@ -230,4 +230,21 @@ fn registered_version_ends_early_without_cutting_the_history_of_uploads() {
     assert_eq!(fates, [Fate::Purged, Fate::Removed]);
     assert_eq!(files.start(""), start);
     assert_eq!(files.after(2), []);
+}
+
+#[test]
+fn policy_of_a_name_does_not_hide_that_its_neighbours_have_no_history() {
+    let mut files = Files::new(Version::NEWEST);
+    for (prefix, coverage, keep) in [("", Coverage::Start, 0), ("d/", Coverage::Name, 60)] {
+        let change = ChangePolicy {
+            prefix: prefix.to_owned(),
+            keep_deleted: Some(Some(minutes(keep))),
+            coverage,
+            ..ChangePolicy::default()
+        };
+        files.0.apply(Command::ChangePolicy(change)).unwrap();
+    }
+    files.0.advance(minutes(1));
+    assert!(files.start("d/") < files.0.now());
+    assert_eq!(files.start("d"), files.0.now());
 }
