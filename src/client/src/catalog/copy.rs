@@ -331,12 +331,14 @@ impl Copying<'_> {
             Some(_) => Outcome::Replaced,
         };
 
+        // A dry run has not set the policies that would protect the files.
+        let lacks_policies = self.options.with_policies && self.options.dry_run;
         let placement = Placement {
             source: id,
             target,
             moves: self.moves,
             may_replace,
-            allows_weaker_policy: self.options.allow_weaker_policy,
+            allows_weaker_policy: self.options.allow_weaker_policy || lacks_policies,
         };
         if self.options.dry_run {
             return self
