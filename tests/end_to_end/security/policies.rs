@@ -1,5 +1,10 @@
 //! The policies that users with prefixes see, and may take along.
 
+use std::path::Path;
+use std::time::Duration;
+
+use zephyrfs_tls::Request;
+
 use super::network::Network;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,13 +43,13 @@ async fn user_with_prefixes_learns_of_an_inherited_loss_but_cannot_set_policies(
     );
     let unconfirmed = network.run(&alice, &arguments[..5]).await;
     assert!(
-        unconfirmed.code == Some(2) && unconfirmed.stderr.contains("is 1h instead of 90d"),
+        unconfirmed.code == Some(2) && unconfirmed.stderr.contains("is 30d instead of 90d"),
         "{unconfirmed:?}"
     );
     let confirmed = [&arguments[..5], &["--allow-weaker-policy"]].concat();
     let moved = network.run(&alice, &confirmed).await;
     assert!(
-        moved.code == Some(0) && moved.stderr.contains("is 1h instead of 90d"),
+        moved.code == Some(0) && moved.stderr.contains("is 30d instead of 90d"),
         "{moved:?}"
     );
     network.end().await;
@@ -59,7 +64,10 @@ async fn prefix_without_a_slash_covers_only_the_folder_or_the_file_of_that_name(
     }
     let token = network.token("ana", "client", &["ana", "dump"]).await;
     let raw_token = network.token("all", "client", &["ana*", "dump*"]).await;
-    let directory = network.path_of("");
+    let directory = network.local("certificates");
+    network
+        .run("operator", &["cert", "ca", "--dir", &directory])
+        .await;
     let issuing = [
         "cert",
         "client",
@@ -71,6 +79,17 @@ async fn prefix_without_a_slash_covers_only_the_folder_or_the_file_of_that_name(
     ];
     let issued = network.run("operator", &issuing).await;
     assert_eq!(issued.code, Some(0), "{issued:?}");
+
+    // The coordinator does not trust that CA, so its own issues the same role.
+    let role = "client:ana/,ana%01,dump/,dump%01";
+    let certificate = Path::new(&directory).join("ana.crt");
+    assert_eq!(
+        Request::renewing(&certificate, Duration::from_secs(60))
+            .unwrap()
+            .role,
+        role
+    );
+    network.authority.issue("ana", role);
 
     let own = ["ana/diary", "dump"];
     for (user, visible) in [

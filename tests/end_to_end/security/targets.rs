@@ -460,7 +460,7 @@ async fn naming_a_chunk_gives_no_access_but_having_its_content_does() {
     fs::create_dir(&folder).unwrap();
     fs::write(format!("{folder}/new"), "new").unwrap();
     for arguments in [
-        &["file", "put", &folder, "--delete"][..],
+        &["file", "put", &folder, "--delete", "--max-delete=100"][..],
         &["file", "get", "b", "--to", &copy],
         &["file", "list"],
         &["file", "delete", "-r", "b"],

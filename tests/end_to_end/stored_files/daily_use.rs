@@ -111,7 +111,16 @@ async fn failed_path_stops_the_deletions_of_a_mirror_but_no_other_file() {
     fs::rename(network.path("d/old"), network.path("d/new")).unwrap();
     let [folder, missing] = ["d", "missing"].map(|name| network.path(name).display().to_string());
     let ended = network
-        .run(&["file", "put", &missing, &folder, "--to", "all/", "--delete"])
+        .run(&[
+            "file",
+            "put",
+            &missing,
+            &folder,
+            "--to",
+            "all/",
+            "--delete",
+            "--max-delete=1",
+        ])
         .await;
     assert!(
         ended.code == Some(1) && ended.stderr.contains("nothing was deleted"),
@@ -286,7 +295,7 @@ async fn no_name_becomes_a_file_and_a_folder() {
     fs::remove_file(network.path("d/a")).unwrap();
     fs::create_dir(network.path("d/a")).unwrap();
     network.create("d/a/z", 10);
-    network.ask("file put @d --delete").await;
+    network.ask("file put @d --delete --max-delete 1").await;
     assert_eq!(network.ask("file restore d").await["skipped"], 1);
     assert_eq!(network.run(&["file", "restore", "d/a"]).await.code, Some(2));
     network.ask("file delete -r d").await;

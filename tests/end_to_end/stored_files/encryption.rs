@@ -54,7 +54,10 @@ async fn encrypted_folder_is_mirrored_moved_and_given_a_new_key() {
         ("file put @d", "--allow-unencrypted"),
         ("file put @plain --id twin", "--allow-unencrypted"),
         ("file put - --id twin", "--allow-unencrypted"),
-        ("file put @plain --to d/", "requires encryption"),
+        (
+            "file put @plain --to d/ --allow-unencrypted",
+            "requires encryption",
+        ),
         ("file copy plain d/", "requires encryption"),
         ("file get d/long --to @never", "is encrypted"),
         (

@@ -95,7 +95,7 @@ async fn move_and_go_back(arguments: &[&str]) {
     );
     assert!(network.path("then/old/empty").is_dir() && !network.path("then/new").exists());
     network
-        .ask(&format!("file restore d --at {moment} --delete"))
+        .ask(&format!("file restore d --at {moment} --delete --yes"))
         .await;
     assert_eq!(
         network.ids().await,

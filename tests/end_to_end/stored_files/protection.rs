@@ -199,7 +199,9 @@ async fn mirror_without_its_key_keeps_the_encrypted_files() {
             .await;
     }
     assert_eq!(network.ids().await, ["d/monday"]);
-    network.ask("file put @d --delete --allow-unencrypted").await;
+    network
+        .ask("file put @d --delete --max-delete 1 --allow-unencrypted")
+        .await;
     assert_eq!(network.ids().await, ["d/tuesday"]);
     network.end().await;
 }
@@ -524,7 +526,7 @@ async fn upload_goes_on_with_too_few_nodes_but_not_with_full_ones() {
     let shown = network.try_command("file put @first --id again -o table").await;
     assert!(shown.stdout.contains("only 2 of 3 copies"), "{shown:?}");
 
-    let small = TestStore::start(&network.urls(), &["--capacity", "1KiB"]).await;
+    let small = TestStore::start(&network.urls(), &["--max-size", "1KiB"]).await;
     network.stores.push(small);
     until_ok("the full node stops uploads", async || {
         network.create("probe", 5_000);

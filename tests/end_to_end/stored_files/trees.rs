@@ -130,7 +130,7 @@ async fn random_trees_come_back_identical_after_each_mirroring_put() {
         fs::write(root.join("constant"), name).unwrap();
         for round in 0..3 {
             (0..30).for_each(|_| change(root, dice));
-            let options = ["--delete", "--chunk-size", "16KiB"];
+            let options = ["--delete", "--max-delete=10000", "--chunk-size", "16KiB"];
             network.put(name, &options).await;
             let again = network.put(name, &options).await;
             assert_eq!(
