@@ -152,9 +152,11 @@ async fn shorter_retention_needs_a_confirmation_from_a_policy_and_from_the_confi
         .coordinator
         .replace_program(&binary("coordinator"), &shorter)
         .await;
-    network.until_status_shows(&["Different data settings"]).await;
+    network
+        .until_status_shows(&["is configured with", "apply-settings"])
+        .await;
     let question = network.refusal_of("cluster apply-settings").await;
-    assert!(question.contains("to 2h: 1 version (100 B)"), "{question}");
+    assert!(question.contains("to 2h: 1 version (100 bytes)"), "{question}");
     network.ask("cluster apply-settings --force").await;
     let version = network.versions_in("plain/").await.remove(0);
     let [deleted, expires] = ["deleted_at", "expires_at"].map(|time| version[time].as_i64().unwrap());

@@ -48,7 +48,10 @@ pub(crate) fn render(status: &ClusterStatus) -> String {
                 let settings = display::text(&member.settings);
                 fields.push((
                     "Different",
-                    format!("{} is configured with {settings}", display::text(&member.name)),
+                    format!(
+                        "{} is configured with {settings}; see `coordinator cluster apply-settings`",
+                        display::text(&member.name)
+                    ),
                 ));
             }
         }

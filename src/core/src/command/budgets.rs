@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::RegisterFile;
 use crate::id::{ChunkId, FileId, Stage};
 use crate::rejection::Rejection;
-use crate::row::{Fate, FileRow, Growth, content_size};
+use crate::row::{Fate, FileRow, Growth, Policies, content_size};
 use crate::units::ByteSize;
 use crate::view::View;
 
@@ -77,6 +77,14 @@ pub(super) fn check_writes(changed: &[FileId], before: &View, after: &View) -> R
         policies.check_budget(written, Growth { total, history })?;
     }
     Ok(())
+}
+
+/// Returns true if the shared budget may refuse a registration that keeps no version and concerns no policy.
+///
+/// The files of storage nodes are exempt, because their versions end soon.
+pub(super) fn may_refuse(registration: &RegisterFile, view: &View) -> bool {
+    let shared = view.policies.budget(Policies::SHARED_BUDGET);
+    registration.owner.is_none() && shared.is_some_and(|budget| budget.used > budget.limit)
 }
 
 /// Checks an upload before its chunks are sent, because those of a refused commit would take room too.

@@ -215,9 +215,10 @@ fn registered_version_ends_early_without_cutting_the_history_of_uploads() {
     let start = files.start("");
     files.0.advance(Millis::new(1));
     files.put_and_delete("uploaded");
-    files.put("registered");
     let of_node = NewFile::new("registered", ["registered"]).with(|file| file.owner = Some("n1".into()));
     files.0.apply(of_node.on(["n1"])).unwrap();
+    let confirmation = locations("registered", LocationChange::Add, ["n1"]);
+    files.0.apply(confirmation).unwrap();
     let deletion = DeleteFile {
         file: "registered".into(),
         keep_for: GRACE,

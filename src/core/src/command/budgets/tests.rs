@@ -145,9 +145,11 @@ fn deletions_cannot_fill_the_network_beyond_the_shared_budget() {
 fn older_versions_are_counted_and_block_neither_deleting_nor_restoring() {
     let mut files = Files::new();
     files.set("a/", Some(200), None);
-    for chunk in ["1", "2", "3", "4", "5"] {
+    for chunk in ["1", "2", "3", "4"] {
         files.put("a/f", &["0", chunk]).unwrap();
+        files.delete("a/f");
     }
+    files.put("a/f", &["0", "5"]).unwrap();
     assert_eq!(files.history("a/"), 0);
     files.set(SHARED, None, Some(100));
     assert_eq!(files.history("a/"), 400);

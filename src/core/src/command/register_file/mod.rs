@@ -14,7 +14,7 @@ pub use upload::BeginUpload;
 
 use super::copies::{COUNTED_STATES, NewTask, delete_copies, strength_in};
 use super::draft::{self, Draft};
-use super::{Author, release};
+use super::{Author, budgets, release};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::gate::versions::overwrites_own_chunk;
@@ -57,7 +57,7 @@ impl RegisterFile {
             self.leaves_intact(old, &effects.mutations, view, context)
                 && draft::is_kept(&self.file, old, self.keep_for, (view, context))
         });
-        if replaced.is_none() && !Draft::is_needed(&self.file, view) {
+        if replaced.is_none() && !Draft::is_needed(&self.file, view) && !budgets::may_refuse(self, view) {
             return Ok(effects);
         }
         let mut draft = Draft::new(view, context);

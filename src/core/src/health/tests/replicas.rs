@@ -133,7 +133,8 @@ fn status_of_the_engine_leads_to_exactly_these_problems() {
                 status.members[2].settings.clear();
             }),
             &[
-                "notice settings_differ: Different data settings: r2 | Changed settings take effect once all replicas have them.",
+                "notice settings_differ: Different data settings: r2 | Changed settings take effect once all replicas have them. \
+                 A shorter retention also needs `coordinator cluster apply-settings`.",
             ],
         ),
         (status(|status| status.settings.clear()), &[]),
