@@ -124,5 +124,6 @@ def test_operator_is_warned_of_files_behind_pages_of_folders(page, network, user
     page.press("People", "Add a user…")
     page.fill("Name", "Ben")
     page.fill("Folder", f"{user.folder}left")
+    page.fill("Address of the file manager", user.url)
     page.press("Add the user")
     page.shows("It has files already")
