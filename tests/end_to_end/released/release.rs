@@ -95,7 +95,11 @@ impl fmt::Display for Release {
 }
 
 /// Fields that were added to answers since the first release. Existing clients ignore them.
-const ADDED_FIELDS: [&str; 31] = [
+const ADDED_FIELDS: [&str; 35] = [
+    "history_bytes",
+    "history_budget",
+    "shared_history_bytes",
+    "shared_history_budget",
     "includes_file",
     "data_shards",
     "uses_left",
