@@ -103,12 +103,14 @@ async fn move_and_go_back(arguments: &[&str]) {
     );
 
     // The folder gets a name as macOS writes it, and is then used as it is typed.
+    network
+        .ask("policy set B\u{fc}ro/ --keep-deleted 1h --quota 20020")
+        .await;
     network.ask("file move -r d Bu\u{308}ro").await;
     network
         .ask(&format!("file get B\u{fc}ro --at {moment} --to @renamed"))
         .await;
     assert!(network.read("renamed/a") == first && network.read("renamed/old/long") == long);
-    network.ask("policy set B\u{fc}ro/ --quota 20020").await;
     let ended = network.try_command("file copy B\u{fc}ro/a B\u{fc}ro/c").await;
     assert!(ended.stderr.contains("quota"), "{ended:?}");
     network.ask("file delete B\u{fc}ro/a").await;
