@@ -17,7 +17,7 @@ use crate::request::{Request, RetrySafety};
 use crate::transport::Http;
 
 /// Time without a response after which a request is overtaken.
-const PATIENCE: Duration = Duration::from_secs(2);
+const OVERTAKE_AFTER: Duration = Duration::from_secs(2);
 
 /// A body gets time to cross a line of this many bytes per second, because sending it twice would make such a line slower still.
 const SLOW_LINE_RATE: u64 = 16 << 10;
@@ -53,7 +53,7 @@ pub(crate) async fn overtake(
 ) -> Option<Response> {
     let deadline = Instant::now() + limit;
     let bytes = request.body.as_ref().map_or(0, Vec::len) as u64;
-    sleep(PATIENCE + Duration::from_secs(bytes / SLOW_LINE_RATE)).await;
+    sleep(OVERTAKE_AFTER + Duration::from_secs(bytes / SLOW_LINE_RATE)).await;
     let _turn = client.turns.0.acquire().await.ok()?;
     let http = connect_to_healthy_replica(client, endpoint).await?;
     *is_sent = true;
