@@ -3037,6 +3037,7 @@ pub struct ComposeFileRequest {
     pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Move a file even if that makes it public, or its new policy protects it less.
     #[prost(bool, tag = "20")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]
     pub allow_weaker_policy: bool,
 }

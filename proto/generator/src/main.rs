@@ -114,7 +114,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             format!(r#"#[serde(skip_serializing_if = "{is_unset}")]"#),
         );
     }
-    for field in ["merge_metadata", "keep_attributes"] {
+    for field in ["merge_metadata", "keep_attributes", "allow_weaker_policy"] {
         builder = builder.field_attribute(
             format!(".zephyrfs.coordinator.ComposeFileRequest.{field}"),
             r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#,
