@@ -59,9 +59,10 @@ impl EarlierName {
 
 /// Adds a rename of a folder, or further moves of a known one.
 fn merge(renames: &mut BTreeMap<String, EarlierName>, new: EarlierName) {
-    let known = renames.entry(new.name.clone()).or_insert_with(|| new.clone());
-    known.first_move = known.first_move.min(new.first_move);
-    known.last_move = known.last_move.max(new.last_move);
+    let (first_move, last_move) = (new.first_move, new.last_move);
+    let known = renames.entry(new.name.clone()).or_insert(new);
+    known.first_move = known.first_move.min(first_move);
+    known.last_move = known.last_move.max(last_move);
 }
 
 /// Returns the folder from which a file has come into `folder`, if it has kept its path below that.
