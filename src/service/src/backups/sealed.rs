@@ -192,14 +192,15 @@ pub fn inspect(file: &File, name: &str, key: &EncryptionKey) -> Result<Contents,
             replicas.insert(row.replica, *row.announcement);
         }
     }
-    // The first backup with a timeline is worth sending, although no row may have changed.
-    let timeline = if dump.timeline().is_some() {
+    let files = essential.totals().files;
+    // The first backup with the timeline of these files is worth sending, although no row may have changed.
+    let timeline = if files > 0 && dump.timeline().is_some() {
         " timeline"
     } else {
         ""
     };
     Ok(Contents {
-        files: essential.totals().files,
+        files,
         digest: short_digest(&format!("{} {}{timeline}", essential.digest(), header.settings)),
         header,
         nodes,
