@@ -85,7 +85,7 @@ def test_operator_manages_people_without_a_shell(page, tmp_path):
         page.fill("Name", "Ben")
         page.fill("Quota", "2")
         page.press("Add the user")
-        page.shows("Write the quota with a unit")
+        page.shows("Write the size with a unit")
         page.fill("Quota", "2 GiB")
         page.picture("add-user")
         page.press("Add the user")
