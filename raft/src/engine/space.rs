@@ -3,7 +3,7 @@
 use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::Command;
 use zephyrfs_core::engine::{EngineError, FullDisks};
-use zephyrfs_proto::peer::{AppendRequest, Replica};
+use zephyrfs_proto::peer::AppendRequest;
 
 use super::RaftEngine;
 use super::cluster::Members;
@@ -28,11 +28,10 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             ));
         }
         // The list of members is too costly for each write.
-        let is_short = |replica: &Replica| replica.is_nearly_full || replica.lacks_space;
-        if self.versions.any_report(is_short) {
+        if self.versions.any_report(|replica| replica.is_nearly_full) {
             let members = self.members();
             let full = self.full_disks(&members);
-            if members.are_read_only() || command.adds_data() && full.block_new_data {
+            if full.block_new_data && (command.adds_data() || members.are_read_only()) {
                 let names = full.replicas.join(", ");
                 return refuse(format!(
                     "the disks of too many of the coordinator's replicas are nearly full ({names})"
