@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use zephyrfs_cipher::{EncryptionKey, FRAME, TAG};
 use zephyrfs_core::Dumper;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Announcement, NamedRow, Row, TokenKind};
+use zephyrfs_core::row::{Announcement, NamedRow, Policies, Row, TokenKind};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_proto::following::BackupLabel;
 
@@ -209,11 +209,13 @@ pub fn inspect(file: &File, name: &str, key: &EncryptionKey) -> Result<Contents,
 }
 
 /// Returns true if a change of the row is worth a new backup. The others change even in an idle cluster.
-const fn is_essential(row: &Row) -> bool {
+fn is_essential(row: &Row) -> bool {
     match row {
         Row::Named(_, NamedRow::Token(token)) => !matches!(token.kind, TokenKind::TicketKey),
         Row::Named(_, NamedRow::CertificateWarning(_)) => false,
-        row => matches!(row, Row::File(..) | Row::Policy(..) | Row::Named(..)),
+        // The leader derives it from the size of the network.
+        Row::Policy(prefix, _) => prefix != Policies::SHARED_BUDGET,
+        row => matches!(row, Row::File(..) | Row::Named(..)),
     }
 }
 
