@@ -87,7 +87,7 @@ async fn encrypted_folder_is_mirrored_moved_and_given_a_new_key() {
         1
     );
     network.ask("file put @plain --id twin --allow-unencrypted").await;
-    network.ask("file move -r d e").await;
+    network.ask("file move -r d e --allow-weaker-policy").await;
     // The second time, it must recognize the local files.
     for _ in 0..2 {
         network

@@ -229,7 +229,7 @@ async fn explicit_id_cannot_be_the_name_of_a_folder() {
     }
     // An id below a file is possible, and does not block that file.
     network.ask("file put --id db/old --run -- true").await;
-    network.ask("file put --id db --run -- true").await;
+    network.ask("file put --id db --allow-empty --run -- true").await;
     assert_eq!(network.ids().await, ["db", "db/old", "docs/a"]);
     network.end().await;
 }
