@@ -381,12 +381,15 @@ async fn token_names(node: &TestNode) -> Vec<String> {
 
 /// Writes a backup with a file and two tokens, and then revokes one. Returns a moment before the backup, and one after it.
 async fn back_up_and_revoke(node: &TestNode) -> [String; 2] {
+    // The present is always known, so only the past shows it.
+    until("the history has begun", async || {
+        let listed = node.rest().get("/api/v1/folder?at=1s").await;
+        (listed.status == 200).then_some(())
+    })
+    .await;
     let moment = async || {
-        until("the history has begun", async || {
-            let listed = node.rest().get("/api/v1/folder?at=0s").await;
-            Some(listed.body["at"].as_str()?.to_owned())
-        })
-        .await
+        let listed = node.rest().get("/api/v1/folder?at=0s").await;
+        listed.body["at"].as_str().unwrap().to_owned()
     };
     node.register_nodes(3).await;
     register(node, "kept").await;
