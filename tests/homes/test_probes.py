@@ -75,6 +75,8 @@ def test_node_is_ready_once_it_has_registered_and_its_name_has_led_to_it_for_the
     other.start("store", store, cwd=other.directory)
     pod.start("store", [*store, f"--advertise={name}:{NODE_PORT}", f"--dns-ttl={DNS_TTL}s"], cwd=pod.directory)
     wait_for_reason("no coordinator")
+    # Without any configuration, it would listen only on loopback.
+    (server.directory / "config.yaml").touch()
     coordinator = server.start("coordinator", [BINARIES / "coordinator"], cwd=server.directory)
     wait_for_reason("does not lead to this node")
     wait_for(lambda: probe(other, ready)[0] == 200)
