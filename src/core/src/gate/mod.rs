@@ -1,7 +1,7 @@
 //! The one gate for everything that destroys.
 //!
 //! [`versions`] says when a version of a file may end, and [`copies`] when a node may delete a copy or a shard. Commands and planners
-//! ask them, and leave out what has to stay. [`check`] then asks again about the result of every decision, so a command that has
+//! ask them, and leave out what has to stay. `check` then asks again about the result of every decision, so a command that has
 //! forgotten to ask is rejected.
 
 pub mod copies;

@@ -260,7 +260,7 @@ impl ClusterRow {
 
     /// Returns true if a file in the newest surviving backup may have this unreferenced chunk.
     ///
-    /// The row does not say when its last file released it. But that was [no later](Self::grace_start) than the end of its grace period.
+    /// The row does not say when its last file released it. But that was no later than the end of its grace period (`grace_start`).
     pub fn backup_may_need(&self, chunk: &ChunkRow) -> bool {
         self.backed_up_at
             .is_some_and(|at| !chunk.is_unreferenced_since_before(at.minus(self.settings.gc_grace)))
