@@ -2920,10 +2920,12 @@ pub struct PurgeVersionsRequest {
     pub dry_run: bool,
     /// `file_id` is a folder, and ends with a slash; `/` stands for all files. Repeat the request until no `next_page_token` is returned.
     #[prost(bool, tag = "3")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]
     pub recursive: bool,
     /// With `recursive`: the `next_page_token` of the previous response.
     #[prost(string, optional, tag = "4")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub page_token: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -3323,6 +3325,7 @@ pub struct SetPolicyRequest {
     pub data_shards: ::core::option::Option<u32>,
     /// Room for versions in bytes, besides what the current files leave of the quota. 0 clears the setting.
     #[prost(int64, optional, tag = "11")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub history_budget: ::core::option::Option<i64>,
 }
