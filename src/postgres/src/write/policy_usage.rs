@@ -101,7 +101,8 @@ fn history_addition(
             .budget(prefix)
             .map_or(0, |budget| i128::from(budget.used.get()))
     };
-    let (was, is) = (used(before), used(after));
+    let was = used(before);
+    let is = used(after);
     let more = AddedHistory {
         bytes: history(after)? - history(before)?,
         charged: is - was,

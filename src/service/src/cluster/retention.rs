@@ -33,7 +33,8 @@ impl Cluster {
         let Some(cluster) = &mut old.cluster else {
             return Ok(());
         };
-        let (before, after) = (cluster.settings.retention(), settings.retention());
+        let before = cluster.settings.retention();
+        let after = settings.retention();
         if after >= before {
             return Ok(());
         }
@@ -43,7 +44,8 @@ impl Cluster {
             cluster.settings = settings;
             cluster.adopt_retention();
         }
-        let (old, new) = (Retention::stored(&old), Retention::stored(&new));
+        let old = Retention::stored(&old);
+        let new = Retention::stored(&new);
         let until = clock::now() + time_left(deadline) / 2;
         let now = self.base.now();
         let mut versions = 0_u64;

@@ -59,7 +59,8 @@ impl EarlierName {
 
 /// Adds a rename of a folder, or further moves of a known one.
 fn merge(renames: &mut BTreeMap<String, EarlierName>, new: EarlierName) {
-    let (first_move, last_move) = (new.first_move, new.last_move);
+    let first_move = new.first_move;
+    let last_move = new.last_move;
     let known = renames.entry(new.name.clone()).or_insert(new);
     known.first_move = known.first_move.min(first_move);
     known.last_move = known.last_move.max(last_move);
@@ -141,7 +142,8 @@ impl<'s> NameSearch<'s> {
         &self,
         later: &EarlierName,
     ) -> Result<(Timestamp, Vec<EarlierName>), ServiceError> {
-        let (base, context) = (&self.files.base, self.context);
+        let base = &self.files.base;
+        let context = self.context;
         let file = FileId::from(later.name.as_str());
         let current = base.view_of_files(&[&file], context).await?.value.files;
         let current = current.into_iter().next().map(|(id, row)| Step::of(&id, row));
@@ -204,7 +206,8 @@ impl<'s> NameSearch<'s> {
     }
 
     async fn renames_of_folder(&self, folder: &str) -> Result<Vec<EarlierName>, ServiceError> {
-        let (base, context) = (&self.files.base, self.context);
+        let base = &self.files.base;
+        let context = self.context;
         let mut candidates = BTreeMap::new();
         // The folders whose own entries have moved here.
         let mut certain = Vec::new();

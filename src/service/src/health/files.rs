@@ -52,7 +52,8 @@ impl Health {
         context: RequestContext,
     ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
         let _turn = self.base.search_turn(&context).await?;
-        let (deadline, is_first) = (context.deadline, query.page.token.is_empty());
+        let deadline = context.deadline;
+        let is_first = query.page.token.is_empty();
         let page = self.files.list_files(query, context).await?;
         self.check_page(page, is_first, deadline).await
     }
@@ -67,7 +68,8 @@ impl Health {
         context: RequestContext,
     ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
         let _turn = self.base.search_turn(&context).await?;
-        let (deadline, is_first) = (context.deadline, query.page.token.is_empty());
+        let deadline = context.deadline;
+        let is_first = query.page.token.is_empty();
         let page = self.files.list_kept_versions(query, context).await?;
         self.check_page(page, is_first, deadline).await
     }

@@ -111,7 +111,8 @@ fn visible_to(scope: &Scope, policy: PolicyDetails) -> Option<PolicyDetails> {
 
 /// Returns true if a change gives some files below a prefix a shorter lifetime in a stage.
 fn shortens((old, new): (&View, &View), stage: Stage, prefix: &str) -> bool {
-    let (old, new) = (Retention::stored(old), Retention::stored(new));
+    let old = Retention::stored(old);
+    let new = Retention::stored(new);
     new.lifetime(stage, prefix) < old.lifetime(stage, prefix)
         || new.shortest_lifetime(stage, prefix) < old.shortest_lifetime(stage, prefix)
 }
