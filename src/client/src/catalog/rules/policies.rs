@@ -31,12 +31,13 @@ enum Setting {
     Quota,
     Public,
     DataShards,
+    HistoryBudget,
 }
 
 type Settings = BTreeMap<Setting, u64>;
 
 impl Setting {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::KeepDeleted,
         Self::Encryption,
         Self::Copies,
@@ -44,12 +45,13 @@ impl Setting {
         Self::Quota,
         Self::Public,
         Self::DataShards,
+        Self::HistoryBudget,
     ];
 
     /// Returns true if files may be less safe with the new value. `None` is a default of the cluster that is not known.
     fn weakens(self, old: Option<u64>, new: Option<u64>) -> bool {
         match (old, new) {
-            _ if matches!(self, Self::Quota | Self::DataShards) => false,
+            _ if matches!(self, Self::Quota | Self::DataShards | Self::HistoryBudget) => false,
             (Some(old), Some(new)) => new < old,
             (old, new) => old != new,
         }
@@ -64,6 +66,7 @@ impl Setting {
             Self::Quota => "the quota",
             Self::Public => "public access",
             Self::DataShards => "the number of data shards",
+            Self::HistoryBudget => "the history budget",
         }
     }
 
@@ -75,7 +78,7 @@ impl Setting {
             (Self::Encryption, Some(_)) => "required".to_owned(),
             (Self::DataShards, Some(1)) => "1 (whole copies)".to_owned(),
             (Self::Copies | Self::DataShards, Some(count)) => count.to_string(),
-            (Self::Quota, Some(bytes)) => format!("{bytes} bytes"),
+            (Self::Quota | Self::HistoryBudget, Some(bytes)) => format!("{bytes} bytes"),
             (Self::Public, Some(position)) => PUBLIC[position.min(PRIVATE) as usize].to_owned(),
             (Self::Quota, None) => "unlimited".to_owned(),
             (_, None) => "the cluster's default".to_owned(),
@@ -108,6 +111,10 @@ fn settings_of(policy: &FilePolicy) -> Settings {
         (Setting::DataShards, unless_zero(policy.data_shards.into())),
         (Setting::ExpireAfter, parse_span(&policy.expire_after)),
         (Setting::Quota, unless_zero(policy.quota.unsigned_abs())),
+        (
+            Setting::HistoryBudget,
+            unless_zero(policy.history_budget.unsigned_abs()),
+        ),
         (
             Setting::Public,
             PUBLIC
@@ -280,7 +287,7 @@ impl PlannedPolicy {
             quota: value(Setting::Quota).map(u64::cast_signed),
             public: value(Setting::Public).map(|position| Setting::Public.text(Some(position))),
             is_lifecycle_rule: false,
-            history_budget: None,
+            history_budget: value(Setting::HistoryBudget).map(u64::cast_signed),
             dry_run,
             data_shards: value(Setting::DataShards).and_then(|count| count.try_into().ok()),
         }
@@ -509,6 +516,7 @@ mod tests {
                     ("encryption", rule) => policy.encryption = rule.to_owned(),
                     ("copies", copies) => policy.copies = copies.parse().unwrap(),
                     ("shards", shards) => policy.data_shards = shards.parse().unwrap(),
+                    ("budget", bytes) => policy.history_budget = bytes.parse().unwrap(),
                     (_, bytes) => policy.quota = bytes.parse().unwrap(),
                 }
             }
@@ -635,6 +643,12 @@ mod tests {
         assert_eq!(planned[0].request(false).expire_after.unwrap(), "36500d");
         assert!(!planned[0].weakens_target && planned[1].weakens_target);
         assert!(comparison.changes(&[]).is_empty());
+    }
+
+    #[test]
+    fn plan_carries_a_history_budget_along() {
+        let planned = compare(&["a/ budget=9"], "a/", "b/").plan(&[]).unwrap();
+        assert_eq!(planned[0].request(false).history_budget, Some(9));
     }
 
     #[test]
