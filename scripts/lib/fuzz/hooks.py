@@ -41,8 +41,6 @@ def before_call(context: Any, case: Any, kwargs: dict[str, Any]) -> None:
         case.body["public"] = "off" if case.body.get("public") else ""
         for lifetime in ["keep_deleted", "expire_after"]:
             case.body[lifetime] = "30d" if case.body.get(lifetime) else ""
-        if case.body.get("history_budget"):
-            case.body["history_budget"] %= 2**50
     if case.operation.path.endswith("/deleted-files/purge"):
         # Only a previous page has a valid token.
         case.body.pop("page_token", None)

@@ -177,6 +177,7 @@ fn bound_shared_requests(components: &mut Components, limits: &Limits) {
         ("RestoreFileRequest", "replaces", nullable("Hash"), false),
         ("SetPolicyRequest", "prefix", reference("FilePrefix"), false),
         ("SetPolicyRequest", "quota", nullable("ByteCount"), false),
+        ("SetPolicyRequest", "history_budget", nullable("ByteCount"), false),
     ] {
         let Some(RefOr::T(Schema::Object(message))) = components.schemas.get_mut(message) else {
             continue;
