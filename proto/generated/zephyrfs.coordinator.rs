@@ -658,6 +658,9 @@ pub struct ListFilesRequest {
     /// For deleted files: also list the versions of files and links that differ from the next one only in their attributes.
     #[prost(bool, tag = "5")]
     pub with_updates: bool,
+    /// For CheckFiles: check the kept versions instead of the current files.
+    #[prost(bool, tag = "6")]
+    pub versions: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListFilesResponse {

@@ -72,6 +72,7 @@ impl Convert<wire::ListFilesRequest> for FileListQuery {
             prefix,
             all_kinds,
             with_updates,
+            versions: _,
         } = request;
         Self {
             all_kinds,

@@ -449,10 +449,11 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ListFilesRequest>,
     ) -> RpcResult<wire::CheckFilesResponse> {
         let (context, message) = accept(request)?;
+        let of_versions = message.versions;
+        let health = &self.service.health;
         respond(
-            self.service
-                .health
-                .check_files(message.converted(), context)
+            health
+                .check_files(message.converted(), of_versions, context)
                 .await,
         )
     }

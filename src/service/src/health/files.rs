@@ -42,35 +42,24 @@ fn token_after(id: &FileId) -> String {
 }
 
 impl Health {
-    /// Returns the health of a page of files, ordered by id. Pages of large files are shorter than the limit.
+    /// Returns the health of a page of files or of kept versions, ordered by id. Pages of large files are shorter than the limit.
     ///
     /// # Errors
     /// [`ServiceError`].
     pub async fn check_files(
         &self,
         query: FileListQuery,
+        of_versions: bool,
         context: RequestContext,
     ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
         let _turn = self.base.search_turn(&context).await?;
         let deadline = context.deadline;
         let is_first = query.page.token.is_empty();
-        let page = self.files.list_files(query, context).await?;
-        self.check_page(page, is_first, deadline).await
-    }
-
-    /// Like [`Self::check_files`], for the versions that have content.
-    ///
-    /// # Errors
-    /// [`ServiceError`].
-    pub async fn check_versions(
-        &self,
-        query: FileListQuery,
-        context: RequestContext,
-    ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
-        let _turn = self.base.search_turn(&context).await?;
-        let deadline = context.deadline;
-        let is_first = query.page.token.is_empty();
-        let page = self.files.list_kept_versions(query, context).await?;
+        let page = if of_versions {
+            self.files.list_kept_versions(query, context).await?
+        } else {
+            self.files.list_files(query, context).await?
+        };
         self.check_page(page, is_first, deadline).await
     }
 

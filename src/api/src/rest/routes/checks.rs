@@ -57,11 +57,7 @@ async fn fsck(
     ReadContext(context): ReadContext,
 ) -> ApiResult<CheckedFiles> {
     let health = &state.service.health;
-    let checked = if of_versions {
-        health.check_versions(query, context).await
-    } else {
-        health.check_files(query, context).await
-    };
+    let checked = health.check_files(query, of_versions, context).await;
     respond(checked, |mut page| {
         let is_omitted = |file: &mut zephyrfs_service::FileHealth| {
             only_unhealthy && file.affected == 0 && file.shared_domain.is_none()

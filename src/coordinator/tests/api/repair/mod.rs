@@ -296,6 +296,11 @@ async fn files_and_stops_are_checked_and_repair_is_controlled() {
     let mut client = replica.grpc();
     let files = client.check_files(wire::ListFilesRequest::default()).await;
     assert_eq!(files.unwrap().get_ref().items[0].health, "healthy");
+    let of_versions = wire::ListFilesRequest {
+        versions: true,
+        ..wire::ListFilesRequest::default()
+    };
+    assert_eq!(client.check_files(of_versions).await.unwrap().get_ref().items, []);
     for (ids, ok, files) in [("n1 n2", true, 0), ("n1 n2 n3", false, 1), ("unknown", false, 0)] {
         let request = wire::CheckStopRequest {
             node_ids: ids.split(' ').map(str::to_owned).collect(),
