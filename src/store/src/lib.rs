@@ -86,6 +86,18 @@ pub struct Embedded {
     pub work: BoxFuture<'static, Error>,
     /// Sets the results of the checks of its addresses.
     pub checks: AddressChecks,
+    /// Shows the state of its month's traffic.
+    pub traffic: TrafficGauge,
+}
+
+/// The month's traffic of a running node, which the coordinator learns only later.
+pub struct TrafficGauge(Arc<traffic::Traffic>);
+
+impl TrafficGauge {
+    /// Returns true if the node sends no chunks until the month ends.
+    pub fn is_exhausted(&self) -> bool {
+        self.0.allowance() == traffic::Allowance::Exhausted
+    }
 }
 
 /// The checks of a running node's addresses, which need real TLS otherwise.
@@ -115,6 +127,7 @@ pub fn embed(
 ) -> Result<Embedded, Error> {
     let links = SharedLinks::new(Links::over(coordinators, transport).map_err(StartError::Links)?);
     let NodeParts {
+        node,
         app,
         working,
         confirming,
@@ -125,6 +138,7 @@ pub fn embed(
         routes: app,
         work: Box::pin(beside(async { working.await.into() }, confirming)),
         checks: AddressChecks(profile),
+        traffic: TrafficGauge(Arc::clone(node.traffic())),
     })
 }
 

@@ -12,7 +12,7 @@ use rand::{Rng, RngExt as _};
 use rustix::io::Errno;
 use zephyrfs_runtime::files::{FileSystem, Lock, OpenFile, Space, SyncAll};
 
-/// Size of each disk in bytes.
+/// Default size of each disk in bytes.
 pub const SIZE: u64 = 100_000;
 
 /// The mount points of a machine. Clones share them.
@@ -25,6 +25,7 @@ struct State {
     points: Vec<(Option<Disk>, Disk)>,
     /// Remaining accesses to a mount point before its disk disappears.
     accesses_left: BTreeMap<usize, usize>,
+    disk_size: u64,
 }
 
 /// A file system. Clones share it.
@@ -62,8 +63,8 @@ pub struct DiskState {
 
 #[derive(Debug, Clone, Default)]
 struct Inode {
-    content: Vec<u8>,
-    synced_content: Vec<u8>,
+    content: Arc<Vec<u8>>,
+    synced_content: Arc<Vec<u8>>,
     names: BTreeMap<OsString, usize>,
     synced_names: BTreeMap<OsString, usize>,
 }
@@ -77,7 +78,13 @@ impl Machine {
         Self(Arc::new(Mutex::new(State {
             points,
             accesses_left: BTreeMap::new(),
+            disk_size: SIZE,
         })))
+    }
+
+    /// Changes the size of all disks.
+    pub fn set_disk_size(&self, bytes: u64) {
+        self.0.lock().disk_size = bytes;
     }
 
     /// Returns the data directories.
@@ -170,6 +177,12 @@ impl Disk {
 
     /// Returns the content of the files `chunks/XX/ID` by id.
     pub fn chunks(&self) -> BTreeMap<String, Vec<u8>> {
+        let files = self.files().into_iter();
+        files.map(|(name, content)| (name, content.to_vec())).collect()
+    }
+
+    /// Like [`Self::chunks`], without copying the content.
+    pub fn files(&self) -> Vec<(String, Arc<Vec<u8>>)> {
         let inodes = &self.state().inodes;
         let directories = inodes[0]
             .names
@@ -178,7 +191,12 @@ impl Disk {
             .flat_map(|chunks| inodes[*chunks].names.values());
         let files = directories.flat_map(|directory| &inodes[*directory].names);
         files
-            .map(|(name, file)| (name.to_str().unwrap().to_owned(), inodes[*file].content.clone()))
+            .map(|(name, file)| {
+                (
+                    name.to_str().unwrap().to_owned(),
+                    Arc::clone(&inodes[*file].content),
+                )
+            })
             .collect()
     }
 
@@ -192,8 +210,8 @@ impl Disk {
             inodes.resize_with(next.max(file + 1), Inode::default);
         }
         if let Some(content) = content {
-            inodes[file].synced_content.clone_from(&content);
-            inodes[file].content = content;
+            inodes[file].content = Arc::new(content);
+            inodes[file].sync();
         } else {
             inodes[parent].names.remove(OsStr::new(id));
             inodes[parent].synced_names.remove(OsStr::new(id));
@@ -211,9 +229,8 @@ impl Disk {
         disk.failing = 0..0;
         for inode in &mut disk.inodes {
             if inode.content != inode.synced_content {
-                inode
-                    .content
-                    .truncate(random.random_range(0..=inode.content.len()));
+                let length = random.random_range(0..=inode.content.len());
+                Arc::make_mut(&mut inode.content).truncate(length);
             }
             inode.synced_content.clone_from(&inode.content);
             inode
@@ -267,7 +284,7 @@ impl FileSystem for Machine {
 
     fn revision(&self, path: &Path) -> io::Result<u64> {
         let Handle { disk, inode } = self.find(path)?;
-        let content = disk.state().inodes[inode].content.clone();
+        let content = Arc::clone(&disk.state().inodes[inode].content);
         Ok(BuildHasherDefault::<DefaultHasher>::default().hash_one((inode, content)))
     }
 
@@ -323,16 +340,17 @@ impl FileSystem for Machine {
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
+        let total = self.0.lock().disk_size;
         let disk = self.disk(number_of(path));
         let disk = disk.state();
         let available = if disk.is_full {
             0
         } else {
-            SIZE.saturating_sub(disk.used(0))
+            total.saturating_sub(disk.used(0))
         };
         Ok(Space {
             file_system: number_of(path) as u64,
-            total: SIZE,
+            total,
             available,
         })
     }
@@ -375,7 +393,7 @@ impl OpenFile for Handle {
 
     fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()> {
         let mut disk = self.disk.change(offset + content.len() as u64 > self.size()?)?;
-        let mut file = io::Cursor::new(&mut disk.inodes[self.inode].content);
+        let mut file = io::Cursor::new(Arc::make_mut(&mut disk.inodes[self.inode].content));
         file.set_position(offset);
         io::Write::write_all(&mut file, content)
     }
@@ -407,7 +425,9 @@ impl SyncAll for Disk {
 impl Inode {
     fn sync(&mut self) {
         self.synced_content.clone_from(&self.content);
-        self.synced_names.clone_from(&self.names);
+        if self.synced_names != self.names {
+            self.synced_names.clone_from(&self.names);
+        }
     }
 }
 

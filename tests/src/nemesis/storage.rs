@@ -129,7 +129,7 @@ impl Node {
 /// Returns the files of chunks and shards on a disk.
 fn files(disk: &Path) -> Files {
     // The node may delete a file after it was listed.
-    let read = |(name, path)| Some((name, fs::read(path).ok()?));
+    let read = |(name, path)| Some((name, fs::read(path).ok()?.into()));
     chunks_in(disk).into_iter().filter_map(read).collect()
 }
 

@@ -27,6 +27,9 @@ struct Arguments {
     /// Draw only these kinds, besides put and get
     #[arg(long, value_delimiter = ',')]
     only: Vec<Kind>,
+    /// Fill the network in each story, instead of in every fourth
+    #[arg(long)]
+    full: bool,
     /// Leave out the events that a failure does not need, and print the story
     #[arg(long)]
     shrink: bool,
@@ -42,7 +45,8 @@ impl Arguments {
             (true, _) | (false, []) => Kind::all(),
             (false, only) => only.to_vec(),
         };
-        let mut plan = Plan::random(seed, &kinds, EVENTS);
+        let draw = if self.full { Plan::full } else { Plan::of_seed };
+        let mut plan = draw(seed, &kinds, EVENTS);
         if self.shrink
             && let Some(finding) = simulate(&plan).0.finding
         {
@@ -57,8 +61,13 @@ impl Arguments {
             println!("seed {seed}: {}", hash(format!("{commands:?}").as_bytes()));
         }
         let nodes = if plan.is_foreign { "foreign nodes" } else { "nodes" };
+        let fill = plan
+            .fill
+            .as_ref()
+            .map(|fill| format!(", {fill}"))
+            .unwrap_or_default();
         let title = format!(
-            "seed {seed}, {} {nodes}, factor {}, {:?}",
+            "seed {seed}, {} {nodes}, factor {}{fill}, {:?}",
             plan.nodes, plan.factor, report.happened
         );
         match &report.finding {

@@ -15,6 +15,10 @@ pub enum Bug {
     ExpiresAtOnce,
     /// Garbage does not wait for backups.
     IgnoresBackups,
+    /// Surplus copies are never deleted.
+    KeepsSurplus,
+    /// The space that a node has freed still counts as used.
+    OverlooksFreedSpace,
 }
 
 impl Bug {
@@ -33,6 +37,16 @@ impl Bug {
                 });
             }
             (Self::IgnoresBackups, Command::UpdateCluster(UpdateCluster::BackedUp(at)), _) => *at = None,
+            (Self::KeepsSurplus, Command::AssignVerifications(assign), _) => {
+                assign.plans.retain(|plan| plan.leaving.is_none());
+            }
+            (Self::KeepsSurplus, Command::TrimCopies(trim), _) => trim.copies.clear(),
+            (Self::OverlooksFreedSpace, Command::RecordHeartbeats(record), _) => {
+                for beat in &mut record.beats {
+                    let earlier = model.beats().get(&beat.node).map(|last| last.stats.storage_used);
+                    beat.stats.storage_used = beat.stats.storage_used.max(earlier.unwrap_or_default());
+                }
+            }
             _ => {}
         }
     }

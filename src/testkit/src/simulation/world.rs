@@ -19,7 +19,7 @@ use zephyrfs_core::{Command, Envelope, Proposal};
 use zephyrfs_proto::coordinator::connectivity::Check;
 use zephyrfs_runtime::Random;
 use zephyrfs_service::Settings;
-use zephyrfs_store::{Embedded, Limits, Settings as StoreSettings};
+use zephyrfs_store::{Embedded, Limits, Settings as StoreSettings, TrafficGauge};
 
 use super::bugs::Bug;
 use super::cluster::{Cluster, cluster_id};
@@ -28,8 +28,8 @@ use super::foreign::{Foreign, ForeignNode};
 use super::network::{Network, OPERATOR, Process, private_host};
 use crate::disks::{Disk, Machine};
 use crate::story::{
-    AWAY, CHUNK, Dice, Kind, LARGE_CHUNK, NodeTruth, Plan, SCRUB, Work, World, chunk_size, damage,
-    decode_disks, falsify,
+    AWAY, CHUNK, Dice, Kind, LARGE_CHUNK, MONTH, NodeTruth, Owner, Plan, SCRUB, Work, World, chunk_size,
+    damage, decode_disks, falsify,
 };
 
 /// Time in which the tasks of a killed process end.
@@ -37,6 +37,9 @@ const EXIT: Duration = Duration::from_millis(1);
 
 /// Heartbeat intervals between two checks of the addresses of a node at home.
 const ADDRESS_CHECK_BEATS: u32 = 12;
+
+/// Size of the disks in a network that is filled. Only the limits of the owners make it full.
+const LARGE_DISK: u64 = 1 << 30;
 
 /// A storage network in memory. It needs the runtime of [`super::in_virtual_time`].
 pub struct Simulation {
@@ -47,6 +50,8 @@ pub struct Simulation {
     other_cluster: Cluster,
     operator: Client,
     nodes: Vec<Node>,
+    /// The limits that further nodes get, in turn.
+    owners: Vec<Owner>,
     backups: BTreeMap<Kind, Stored>,
     /// The commands that led to each state that was given up.
     logs: Vec<Vec<Envelope>>,
@@ -57,6 +62,8 @@ struct Node {
     /// The event that added it.
     origin: Kind,
     machine: Machine,
+    owner: Owner,
+    traffic: Option<TrafficGauge>,
     /// The disk that belongs at each mount point, even while it is away; `None` if it was lost. Faults hit the first one.
     disks: Vec<Option<Disk>>,
     process: Option<Process>,
@@ -69,15 +76,27 @@ struct Node {
     false_shards: Vec<(Disk, String, Vec<u8>)>,
 }
 
-/// Returns the limits that the owner of a node sets during an event.
-fn limits_during(event: Option<Kind>, beat: Duration) -> Limits {
-    let rate = (event == Some(Kind::RateLimits)).then_some(16 << 10);
-    Limits {
-        away_for: (event == Some(Kind::Sleep)).then_some(beat * AWAY),
-        upload_rate: rate,
-        download_rate: rate,
-        monthly_traffic: (event == Some(Kind::NoTraffic)).then_some(0),
-        ..Limits::default()
+impl Node {
+    /// Returns the limits that its owner has set, for good or during the current event.
+    fn limits(&self, beat: Duration) -> Limits {
+        let rate = (self.fault == Some(Kind::RateLimits)).then_some(16 << 10);
+        let no_traffic = (self.fault == Some(Kind::NoTraffic)).then_some(0);
+        Limits {
+            away_for: (self.owner.sleeps || self.fault == Some(Kind::Sleep)).then_some(beat * AWAY),
+            upload_rate: rate,
+            download_rate: rate,
+            monthly_traffic: no_traffic.or(self.owner.monthly_traffic),
+            longest_month: beat * MONTH,
+        }
+    }
+
+    fn max_size(&self) -> Option<u64> {
+        let small = (self.fault == Some(Kind::SmallNode)).then_some(24 * CHUNK as u64);
+        small.or(self.owner.max_size)
+    }
+
+    fn is_out_of_traffic(&self) -> bool {
+        self.fault == Some(Kind::NoTraffic) || self.traffic.as_ref().is_some_and(TrafficGauge::is_exhausted)
     }
 }
 
@@ -108,6 +127,7 @@ impl Simulation {
             random,
             network,
             nodes: Vec::new(),
+            owners: vec![Owner::default()],
             backups: BTreeMap::new(),
             logs: Vec::new(),
         };
@@ -186,21 +206,38 @@ impl Simulation {
     }
 
     fn add_empty(&mut self, origin: Kind) -> usize {
+        let number = self.build_empty(origin);
+        self.launch(number);
+        number
+    }
+
+    fn add(&mut self, origin: Kind, id: String, disks: Vec<Option<Disk>>) -> usize {
+        let number = self.build(origin, id, disks);
+        self.launch(number);
+        number
+    }
+
+    fn build_empty(&mut self, origin: Kind) -> usize {
         let number = self.nodes.len();
         let disks = if number % 3 == 2 && !self.plan.is_foreign {
             2
         } else {
             1
         };
-        self.add(
+        self.build(
             origin,
             format!("n{number}"),
             (0..disks).map(|_| Some(Disk::default())).collect(),
         )
     }
 
-    fn add(&mut self, origin: Kind, id: String, disks: Vec<Option<Disk>>) -> usize {
-        let (number, machine) = (self.nodes.len(), Machine::new(disks.len()));
+    /// Adds a node that does not run yet.
+    fn build(&mut self, origin: Kind, id: String, disks: Vec<Option<Disk>>) -> usize {
+        let number = self.nodes.len();
+        let machine = Machine::new(disks.len());
+        if self.plan.fill.is_some() {
+            machine.set_disk_size(LARGE_DISK);
+        }
         for (point, disk) in disks.iter().enumerate() {
             machine.mount(point, disk.clone());
         }
@@ -208,6 +245,8 @@ impl Simulation {
             id,
             origin,
             machine,
+            owner: self.owners[number % self.owners.len()],
+            traffic: None,
             disks,
             process: None,
             fault: None,
@@ -215,7 +254,6 @@ impl Simulation {
             companion: None,
             false_shards: Vec::new(),
         });
-        self.launch(number);
         number
     }
 
@@ -255,7 +293,7 @@ impl Simulation {
         let mut settings = StoreSettings {
             id: Some(node.id.clone()),
             data: node.machine.roots(),
-            max_size: (node.fault == Some(Kind::SmallNode)).then_some(24 * CHUNK as u64),
+            max_size: node.max_size(),
             addresses: vec![match (node.origin, node.fault) {
                 (Kind::WrongAddress, _) => format!("http://wrong{number}"),
                 (_, Some(Kind::SharedAddress)) => format!("http://n{}", usize::from(number == 0)),
@@ -267,7 +305,7 @@ impl Simulation {
             heartbeat: None,
             scrub: beat * SCRUB,
             disk_timeout: beat * 3,
-            limits: limits_during(node.fault, beat),
+            limits: node.limits(beat),
         };
         let is_at_home = self.plan.has_homes;
         let public_ip = format!("203.0.113.{}", number % self.plan.zones).parse().unwrap();
@@ -281,7 +319,12 @@ impl Simulation {
             &self.cluster
         };
         let urls: Vec<_> = cluster.urls().iter().map(|url| url.parse().unwrap()).collect();
-        let Embedded { routes, work, checks } = zephyrfs_store::embed(
+        let Embedded {
+            routes,
+            work,
+            checks,
+            traffic,
+        } = zephyrfs_store::embed(
             settings,
             &urls,
             Arc::new(node.machine.clone()),
@@ -289,6 +332,7 @@ impl Simulation {
             self.random.clone(),
         )
         .unwrap();
+        self.nodes[number].traffic = Some(traffic);
         // The coordinator's check of the public address needs real TLS, so the network gives its result.
         let network = Arc::clone(&self.network);
         let checked = host.clone();
@@ -580,7 +624,6 @@ impl World for Simulation {
                         | Kind::LateMount
                         | Kind::HungDisk
                         | Kind::ReadErrors
-                        | Kind::NoTraffic
                         | Kind::MovedDisk
                         | Kind::SharedAddress
                         | Kind::OtherCluster
@@ -595,12 +638,13 @@ impl World for Simulation {
                 id: node.id.clone(),
                 is_serving: node.origin == Kind::NewNode
                     && !is_astray
+                    && !node.is_out_of_traffic()
                     && !has_hidden_twin
                     && node.disks.iter().any(Option::is_some)
                     && self.network.reaches(&node.id),
                 ..NodeTruth::default()
             };
-            (truth, disks.flat_map(Disk::chunks).collect())
+            (truth, disks.flat_map(Disk::files).collect())
         };
         decode_disks(self.nodes.iter().map(look).collect())
     }
@@ -615,12 +659,12 @@ impl World for Simulation {
             let disks = mounted.filter(|disk| {
                 works(disk)
                     && node.origin != Kind::WrongAddress
-                    && node.fault != Some(Kind::NoTraffic)
+                    && !node.is_out_of_traffic()
                     && self.network.reaches(&node.id)
             });
             (
                 NodeTruth::default(),
-                disks.flat_map(|disk| disk.chunks()).collect(),
+                disks.flat_map(|disk| disk.files()).collect(),
             )
         };
         decode_disks(self.nodes.iter().map(look).collect())
@@ -635,6 +679,42 @@ impl World for Simulation {
         (0..self.nodes.len())
             .map(|number| self.network.sent_by(&format!("n{number}")))
             .collect()
+    }
+
+    fn used_bytes(&self) -> Vec<u64> {
+        let used = |node: &Node| {
+            let files = node.disks.iter().flatten().flat_map(Disk::files);
+            files.map(|(_, content)| content.len() as u64).sum()
+        };
+        self.nodes.iter().map(used).collect()
+    }
+
+    async fn set_owners(&mut self, owners: &[Owner]) {
+        self.owners = owners.to_vec();
+        for number in 0..self.nodes.len() {
+            self.nodes[number].owner = owners[number % owners.len()];
+            if self.has_disk(number) {
+                self.restart(number).await;
+            }
+        }
+    }
+
+    fn add_substitute(&mut self, node: usize) {
+        // The number decides the zone, so some may have to stay unused.
+        while self.zone_of(self.nodes.len()) != self.zone_of(node) {
+            self.build(Kind::NewNode, format!("n{}", self.nodes.len()), Vec::new());
+        }
+        let number = self.build_empty(Kind::NewNode);
+        self.nodes[number].owner = self.nodes[node].owner;
+        self.launch(number);
+    }
+
+    fn has_disk(&self, node: usize) -> bool {
+        self.nodes[node].disks.iter().any(Option::is_some)
+    }
+
+    fn may_sleep(&self, node: usize) -> bool {
+        self.nodes[node].owner.sleeps
     }
 
     fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()> {

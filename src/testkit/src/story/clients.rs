@@ -12,7 +12,9 @@ use zephyrfs_client::{ClientError, Request, RetrySafety, StatusCode};
 
 use super::ledger::Version;
 use super::recovery::text;
-use super::{CHUNK, Dice, Finding, Kind, LARGE_CHUNK, Property, Story, TIMEOUT, World, hash, strength};
+use super::{
+    BULK_FILE, CHUNK, Dice, Finding, Kind, LARGE_CHUNK, Property, Story, TIMEOUT, World, hash, strength,
+};
 
 /// An upload that takes more heartbeat intervals is killed.
 const MAX_UPLOAD: u32 = 200;
@@ -84,6 +86,9 @@ impl<W: World> Story<'_, W> {
             (Kind::Put, ..) if self.plan.has_large_chunks() && self.clients.history.len() < LARGE_FILES => {
                 (new, vec![random_bytes(LARGE_CHUNK, dice)])
             }
+            (Kind::Put, ..) if self.plan.fill.is_some() && dice.random_ratio(1, 4) => {
+                (new, vec![random_bytes(BULK_FILE, dice)])
+            }
             (Kind::Replace, Some(id), _) => (id, vec![fresh]),
             (Kind::InterruptedPut, Some(id), _) if dice.random() => (id, vec![fresh]),
             (Kind::Put | Kind::InterruptedPut | Kind::AbandonedPut, ..) => (new, vec![fresh]),
@@ -149,6 +154,25 @@ impl<W: World> Story<'_, W> {
             }
         });
         Ok(true)
+    }
+
+    /// Stores one of the files that fill a network.
+    pub(super) async fn put_bulk_file(&mut self, dice: &mut Dice) -> Result<(), String> {
+        let id = format!("f{:08x}", dice.random::<u32>());
+        let version = Version::new(random_bytes(BULK_FILE, dice));
+        let durability = self.factor();
+        self.ledger.begin_put(&id, &version);
+        self.clients.history.push(version.clone());
+        self.world
+            .put(id.clone(), version.content.clone(), durability)
+            .await?;
+        self.record(Upload {
+            id,
+            versions: vec![version],
+            durability,
+            result: Ok(()),
+        });
+        Ok(())
     }
 
     pub(super) fn collect_uploads(&mut self) {
@@ -279,17 +303,22 @@ impl<W: World> Story<'_, W> {
             // A node needs a moment to register its own address again.
             tokio::time::sleep(self.beat / 2).await;
         }
-        let (versions, nodes) = (&self.ledger.files[id], self.world.truth());
-        let is_served = |chunk: &String| strength(nodes.iter().filter(|node| node.is_serving), chunk) > 0;
+        let versions = &self.ledger.files[id];
+        let is_served = || {
+            let nodes = self.world.truth();
+            let mut chunks = versions.iter().flat_map(|version| &version.chunks);
+            chunks.all(|chunk| strength(nodes.iter().filter(|node| node.is_serving), chunk) > 0)
+        };
         let is_cut_off = self
             .faults
             .iter()
             .any(|(_, kind, _)| matches!(kind, Kind::Downtime | Kind::LostMessages | Kind::DelayedMessages));
-        let must_succeed = !is_cut_off && versions.iter().flat_map(|version| &version.chunks).all(is_served);
+        let must_succeed = !is_cut_off && is_served();
         match self.world.get(id.to_owned()).await {
             Ok(content) if versions.iter().any(|version| version.content == content) => self.report.read += 1,
             Ok(_) => return Property::Readable.fails("a file has wrong content", id),
-            Err(error) if must_succeed => {
+            // In a full network, the read itself may use up a node's traffic.
+            Err(error) if must_succeed && (self.plan.fill.is_none() || is_served()) => {
                 return Property::Readable.fails("a file cannot be read", format!("{id}: {error}"));
             }
             Err(error) => self.note(format!("{id} is unavailable: {error:.200}")),

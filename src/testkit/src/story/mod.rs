@@ -1,11 +1,13 @@
 //! Plays a [`Plan`] in a [`World`], and checks each [`Property`]. It knows the product only through its public API.
 
 mod clients;
+mod fill;
 mod history;
 mod ledger;
 mod plan;
 mod policies;
 mod recovery;
+mod room;
 mod shards;
 mod truthful;
 
@@ -23,15 +25,23 @@ use zephyrfs_coding::Shard;
 use zephyrfs_service::Settings;
 
 use clients::Clients;
+pub use fill::{Fill, Owner};
 use history::History;
 use ledger::{Ledger, count_copies};
 pub use plan::{Dice, Event, Kind, Plan};
+use room::Baseline;
 pub use shards::{Files, chunk_of, decode_disks, falsify, strength};
 
 /// Size of most chunks in bytes.
 pub const CHUNK: usize = 256;
 /// A file of this size is one chunk, which nodes verify with challenges.
 pub const LARGE_CHUNK: usize = 17_000;
+/// Size of the chunks that fill a network. Beside these, the trailers of shards and the headers of requests are small.
+const BULK_CHUNK: usize = 12_288;
+/// A file of this size has such chunks.
+const BULK_FILE: usize = 6 * BULK_CHUNK;
+/// Length of a month in heartbeat intervals.
+pub const MONTH: u32 = 100;
 /// Heartbeat intervals for which a sleeping node may be away.
 pub const AWAY: u32 = 40;
 /// Period of the scrub in heartbeat intervals.
@@ -48,10 +58,10 @@ pub fn hash(content: &[u8]) -> String {
 
 /// Returns the size of the chunks of a file.
 pub const fn chunk_size(content: &[u8]) -> usize {
-    if content.len() == LARGE_CHUNK {
-        LARGE_CHUNK
-    } else {
-        CHUNK
+    match content.len() {
+        LARGE_CHUNK => LARGE_CHUNK,
+        BULK_FILE => BULK_CHUNK,
+        _ => CHUNK,
     }
 }
 
@@ -86,6 +96,26 @@ pub trait World {
     /// Returns the chunks of the files that are current in the newest backup; empty if this world has none.
     fn backed_up_chunks(&self) -> BTreeSet<String> {
         BTreeSet::new()
+    }
+    /// Returns the size of all chunk files on each node, good or not. Only stories with a [`Fill`] need it.
+    fn used_bytes(&self) -> Vec<u64> {
+        panic!("this world cannot be filled")
+    }
+    /// Restarts the nodes with these limits, in turn. That includes later nodes. Only stories with a [`Fill`] need it.
+    async fn set_owners(&mut self, _owners: &[Owner]) {
+        panic!("this world cannot be filled")
+    }
+    /// Adds an empty node with the zone and the limits of another one. Only stories with a [`Fill`] need it.
+    fn add_substitute(&mut self, _node: usize) {
+        panic!("this world cannot be filled")
+    }
+    /// Returns false if a node has lost all its disks. Only stories with a [`Fill`] need it.
+    fn has_disk(&self, _node: usize) -> bool {
+        panic!("this world cannot be filled")
+    }
+    /// Returns true if the owner of a node has declared that it sleeps.
+    fn may_sleep(&self, _node: usize) -> bool {
+        false
     }
     /// Stores a file in chunks of [`chunk_size`].
     fn put(&self, id: String, content: Bytes, durability: usize) -> Work<()>;
@@ -153,6 +183,8 @@ pub enum Property {
     Readable,
     /// After faults stop, redundancy returns and garbage is freed in bounded time.
     Healing,
+    /// Then a full network uses only the space that its policies need, and an upload that fitted before fits again.
+    Roomy,
     /// After that, no more tasks are created, and the nodes send little.
     Quiet,
 }
@@ -210,6 +242,7 @@ pub async fn play(plan: &Plan, world: &mut impl World) -> Report {
         postponed: Duration::ZERO,
         ledger: Ledger::default(),
         history: History::default(),
+        baseline: Baseline::default(),
         backups: BTreeMap::new(),
         stranded: BTreeSet::new(),
         replaced_disks: Vec::new(),
@@ -244,6 +277,7 @@ struct Story<'a, W> {
     lowest_factor: u32,
     ledger: Ledger,
     history: History,
+    baseline: Baseline,
     /// The ledger and the disks at the time of each backup.
     backups: BTreeMap<Kind, (Ledger, Vec<NodeTruth>)>,
     /// Files whose copies moved after the backup that was restored, on nodes without inventories. Nothing can locate them.
@@ -266,6 +300,9 @@ struct Story<'a, W> {
 
 impl<W: World> Story<'_, W> {
     async fn run(&mut self) -> Result<(), Finding> {
+        if let Some(fill) = &self.plan.fill {
+            self.fill(fill).await?;
+        }
         for event in &self.plan.events {
             self.wait_until(self.began + self.postponed + self.beat.mul_f64(event.at))
                 .await?;
@@ -277,6 +314,9 @@ impl<W: World> Story<'_, W> {
             self.wait(1).await?;
         }
         self.note("no more faults");
+        if let Some(fill) = &self.plan.fill {
+            self.check_room_returns(fill).await?;
+        }
         self.recover().await
     }
 
@@ -384,7 +424,13 @@ impl<W: World> Story<'_, W> {
     async fn begin(&mut self, event: &Event) -> Result<bool, Finding> {
         let (kind, dice) = (event.kind, &mut Dice::seed_from_u64(event.seed));
         let (nodes, lasts) = (self.world.truth(), self.beat.mul_f64(event.lasts));
-        let node = dice.random_range(0..nodes.len());
+        let mut node = dice.random_range(0..nodes.len());
+        if kind == Kind::Sleep {
+            let sleepers = (0..nodes.len()).filter(|node| self.world.may_sleep(*node));
+            node = sleepers
+                .min_by_key(|sleeper| sleeper.abs_diff(node))
+                .unwrap_or(node);
+        }
         let id = nodes[node].id.as_str();
         Ok(match kind {
             Kind::Drain | Kind::Decommission => {

@@ -8,6 +8,8 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use zephyrfs_service::Settings;
 
+use super::Fill;
+
 /// A generator that gives the same numbers on all platforms.
 pub type Dice = Xoshiro256PlusPlus;
 
@@ -244,11 +246,22 @@ pub struct Plan {
     pub has_default_delays: bool,
     /// Each zone is a home, whose nodes have a public and a private address. The client is outside all of them.
     pub has_homes: bool,
+    /// The network is filled before the events.
+    pub fill: Option<Fill>,
     /// Events by their start.
     pub events: Vec<Event>,
 }
 
 impl Plan {
+    /// Returns [`Self::full`] for every fourth seed, and [`Self::random`] for the others.
+    pub fn of_seed(seed: u64, kinds: &[Kind], count: usize) -> Self {
+        if seed % 4 == 1 {
+            Self::full(seed, kinds, count)
+        } else {
+            Self::random(seed, kinds, count)
+        }
+    }
+
     /// Draws `count` events, after some files. Each plan has only a few of the kinds, so that these overlap often.
     ///
     /// The kinds about history are not drawn with the others, because they need deletions. Every third seed gets them in addition.
@@ -304,6 +317,7 @@ impl Plan {
             factor: dice.random_range(1..=4).min(3),
             is_foreign: dice.random_ratio(1, 6),
             has_default_delays: dice.random_ratio(1, 50),
+            fill: None,
             has_homes: kinds.contains(&Kind::ClosedHome) || may_have_homes && dice.random_ratio(1, 4),
         };
         let needs_shards = kinds.iter().any(|kind| kind.is_about_shards());

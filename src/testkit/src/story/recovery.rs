@@ -203,7 +203,7 @@ impl<W: World> Story<'_, W> {
     }
 
     /// Waits until a check passes. The operator releases the brake, because the silent nodes will not return.
-    async fn eventually(
+    pub(super) async fn eventually(
         &mut self,
         limit: Duration,
         check: impl AsyncFn(&mut Self) -> Result<(), Finding>,
@@ -232,7 +232,7 @@ impl<W: World> Story<'_, W> {
         Ok(())
     }
 
-    fn give_up_lost_files(&mut self) {
+    pub(super) fn give_up_lost_files(&mut self) {
         let copies = count_copies(&self.world.truth());
         self.ledger
             .files
@@ -256,7 +256,7 @@ impl<W: World> Story<'_, W> {
     }
 
     /// Users delete what failed uploads and restored states have left.
-    async fn delete_doubtful_files(&mut self) -> Result<(), Finding> {
+    pub(super) async fn delete_doubtful_files(&mut self) -> Result<(), Finding> {
         for file in self.list("files").await? {
             let id = text(&file["file_id"]);
             if !self.ledger.files.contains_key(id) && !self.clients.abandoned.contains(id) {
@@ -287,7 +287,7 @@ impl<W: World> Story<'_, W> {
         Ok(chunks)
     }
 
-    async fn check_redundancy(&mut self) -> Result<(), Finding> {
+    pub(super) async fn check_redundancy(&mut self) -> Result<(), Finding> {
         let (demands, copies) = (self.demands().await?, count_copies(&self.world.truth()));
         let lacking: BTreeSet<_> = self
             .ledger
@@ -407,11 +407,17 @@ impl<W: World> Story<'_, W> {
         Ok(())
     }
 
-    /// Checks that the disks have what the files need, well spread, and nothing else.
-    async fn check_tidy(&mut self) -> Result<(), Finding> {
+    /// Approves the deletion of unknown chunks, if there are any or a drain may wait for that.
+    pub(super) async fn approve_if_needed(&mut self) -> Result<(), ClientError> {
         if self.ask(&["deletions"]).await?["waiting"]["chunks"] != 0 || !self.draining.is_empty() {
             self.approve().await;
         }
+        Ok(())
+    }
+
+    /// Checks that the disks have what the files need, well spread, and nothing else.
+    async fn check_tidy(&mut self) -> Result<(), Finding> {
+        self.approve_if_needed().await?;
         self.check_redundancy().await?;
         self.check_no_tasks().await?;
         // Without inventories, nothing can find the chunks that an older state lacks, so their nodes are never drained.
@@ -520,7 +526,7 @@ impl<W: World> Story<'_, W> {
         }
     }
 
-    async fn check_no_tasks(&self) -> Result<(), Finding> {
+    pub(super) async fn check_no_tasks(&self) -> Result<(), Finding> {
         let nodes = self.world.truth();
         // A deletion waits for its node, which could still return.
         let is_work = |task: &&Value| {

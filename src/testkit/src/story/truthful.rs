@@ -119,7 +119,7 @@ impl<W: World> Story<'_, W> {
     }
 
     /// Stores and deletes a new file. Returns the failure of the upload.
-    async fn probe(&mut self, durability: usize) -> Result<Option<String>, Finding> {
+    pub(super) async fn probe(&mut self, durability: usize) -> Result<Option<String>, Finding> {
         let id = format!("probe {durability} {:?}", self.began.elapsed());
         let content = Bytes::from(format!("{id:CHUNK$}"));
         let failure = self.world.put(id.clone(), content, durability).await.err();

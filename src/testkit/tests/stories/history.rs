@@ -2,32 +2,10 @@
 
 use serde_json::json;
 use tokio::time::sleep;
-use zephyrfs_testkit::simulation::{Bug, EVENTS, Simulation, in_virtual_time};
-use zephyrfs_testkit::story::{self, Event, Kind, Plan, Property, Report, World as _};
+use zephyrfs_testkit::simulation::{Bug, EVENTS, in_virtual_time};
+use zephyrfs_testkit::story::{Kind, Plan, Property, World as _};
 
-use crate::scene::{MINUTE, Scene};
-
-fn play(plan: &Plan, bug: Option<Bug>) -> Report {
-    in_virtual_time(async {
-        let mut world = Simulation::start(plan);
-        world.plant(bug);
-        story::play(plan, &mut world).await
-    })
-}
-
-/// Returns a plan with these events, five heartbeat intervals apart.
-fn plan_of(kinds: &[Kind]) -> Plan {
-    let event = |(number, kind): (u32, &Kind)| Event {
-        kind: *kind,
-        at: f64::from(5 * number),
-        lasts: 60.0,
-        seed: number.into(),
-    };
-    Plan {
-        events: (1..).zip(kinds).map(event).collect(),
-        ..Scene::plan(3, 1, 2)
-    }
-}
+use crate::scene::{MINUTE, Scene, plan_of, play};
 
 #[test]
 fn planted_bugs_are_detected() {

@@ -11,6 +11,7 @@ mod names;
 mod paging;
 mod random;
 mod renames;
+mod room;
 mod scene;
 mod scripted;
 mod shards;

@@ -14,7 +14,7 @@ fn random_stories_keep_all_properties() {
         // Chance alone would need many stories for the last kinds. Some of them need deleted files, or a fault.
         let rest = missing.iter().copied().chain([Kind::Delete, Kind::Crash]);
         let kinds = if seed < 16 { Kind::all() } else { rest.collect() };
-        let (report, _) = simulate(&Plan::random(seed, &kinds, EVENTS));
+        let (report, _) = simulate(&Plan::of_seed(seed, &kinds, EVENTS));
         assert_eq!(
             report.finding, None,
             "see scripts/simulate --seed {seed} --shrink, with {kinds:?}"
@@ -141,7 +141,7 @@ fn random_stories_of_all_kinds_that_once_failed_keep_all_properties() {
 #[test]
 fn seed_decides_every_command() {
     for seed in 0..2 {
-        let plan = Plan::random(seed, clap::ValueEnum::value_variants(), EVENTS);
+        let plan = Plan::of_seed(seed, clap::ValueEnum::value_variants(), EVENTS);
         let (first, second) = (simulate(&plan), simulate(&plan));
         let difference = first
             .1

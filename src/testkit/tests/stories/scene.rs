@@ -6,10 +6,33 @@ use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use zephyrfs_client::{Request, RetrySafety};
-use zephyrfs_testkit::simulation::Simulation;
-use zephyrfs_testkit::story::{CHUNK, Dice, Kind, Plan, World as _};
+use zephyrfs_testkit::simulation::{Bug, Simulation, in_virtual_time};
+use zephyrfs_testkit::story::{self, CHUNK, Dice, Event, Kind, Plan, Report, World as _};
 
 pub(crate) const MINUTE: Duration = Duration::from_secs(60);
+
+/// Plays a plan with a planted bug, or without one.
+pub(crate) fn play(plan: &Plan, bug: Option<Bug>) -> Report {
+    in_virtual_time(async {
+        let mut world = Simulation::start(plan);
+        world.plant(bug);
+        story::play(plan, &mut world).await
+    })
+}
+
+/// Returns a plan with these events, five heartbeat intervals apart.
+pub(crate) fn plan_of(kinds: &[Kind]) -> Plan {
+    let event = |(number, kind): (u32, &Kind)| Event {
+        kind: *kind,
+        at: f64::from(5 * number),
+        lasts: 60.0,
+        seed: number.into(),
+    };
+    Plan {
+        events: (1..).zip(kinds).map(event).collect(),
+        ..Scene::plan(3, 1, 2)
+    }
+}
 
 /// Nodes, by default in one zone.
 pub(crate) struct Scene {
@@ -52,6 +75,7 @@ impl Scene {
             is_foreign: false,
             has_default_delays: false,
             has_homes: false,
+            fill: None,
             events: Vec::new(),
         }
     }

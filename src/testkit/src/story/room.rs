@@ -1,0 +1,185 @@
+//! Fills a network before the events. After them, the same files must fit into the same space again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::SeedableRng as _;
+use serde_json::json;
+use tokio::time::Instant;
+use zephyrfs_coding::Trailer;
+
+use super::ledger::Version;
+use super::recovery::{items, text};
+use super::{BULK_CHUNK, Dice, Fill, Finding, Kind, MONTH, NodeTruth, Owner, Property, Story, World};
+
+/// Number of files that fill a network.
+const FILES: usize = 8;
+
+/// Heartbeat intervals in which the space must return. Monthly limits may spread the work over several months.
+const ROOM_TIMEOUT: u32 = 5 * MONTH;
+
+/// Heartbeat intervals between two uploads during the first conversion.
+const PROBE_INTERVAL: u32 = 12;
+
+/// The full network before its events.
+#[derive(Debug, Default)]
+pub(super) struct Baseline {
+    files: BTreeMap<String, Vec<Version>>,
+    /// The chunks that had only shards.
+    coded: BTreeSet<String>,
+    upload_fits: bool,
+}
+
+impl<W: World> Story<'_, W> {
+    /// Stores files, waits for their conversion, and takes the spare space away.
+    pub(super) async fn fill(&mut self, fill: &Fill) -> Result<(), Finding> {
+        let dice = &mut Dice::seed_from_u64(self.plan.seed.rotate_left(16));
+        self.world.set_owners(&fill.owners).await;
+        self.wait(2).await?;
+        self.set_first_policy(fill).await;
+        for _ in 0..FILES {
+            if let Err(error) = self.put_bulk_file(dice).await {
+                return Property::Roomy.fails("an empty network refuses a file", error);
+            }
+        }
+        self.baseline.files = self.ledger.files.clone();
+        if fill.data_shards > 1 {
+            self.report.happened.insert(Kind::ChangeCoding);
+            self.await_conversion(fill).await?;
+        }
+
+        let used = self.world.used_bytes();
+        let owners = fill.tight_owners(&used);
+        let sizes: Vec<_> = owners.iter().filter_map(|owner| owner.max_size).collect();
+        self.note(format!("the nodes use {used:?} of {sizes:?} bytes"));
+        self.world.set_owners(&owners).await;
+        self.wait(3).await?;
+        let refusal = self.probe(self.factor()).await?;
+        self.baseline.upload_fits = refusal.is_none();
+        self.note(refusal.unwrap_or_else(|| "an upload fits".to_owned()));
+        self.postponed = self.began.elapsed();
+        Ok(())
+    }
+
+    async fn set_first_policy(&mut self, fill: &Fill) {
+        let policy = json!({"prefix": "f*", "copies": self.plan.factor, "data_shards": fill.data_shards, "keep_deleted": "", "quota": 0});
+        self.order(&["policies"], policy).await;
+    }
+
+    /// Waits until all chunks are coded, except those with a copy on a node that sleeps. Uploads must work in the meantime.
+    async fn await_conversion(&mut self, fill: &Fill) -> Result<(), Finding> {
+        let deadline = Instant::now() + self.beat * ROOM_TIMEOUT;
+        loop {
+            self.wait(PROBE_INTERVAL).await?;
+            let nodes = self.world.truth();
+            let is_whole = |chunk: &&String| nodes.iter().any(|node| node.chunks.contains(*chunk));
+            let (whole, coded): (Vec<_>, Vec<_>) = self.ledger.needed().partition(is_whole);
+            let Some(waiting) = whole
+                .iter()
+                .find(|chunk| self.sleeping_holders(&nodes, chunk) == 0)
+            else {
+                self.baseline.coded = coded.into_iter().cloned().collect();
+                return Ok(());
+            };
+            if Instant::now() > deadline {
+                let details = format!("{waiting} lacks its {} data shards", fill.data_shards);
+                return Property::Roomy.fails("a conversion does not end", details);
+            }
+            if let Some(refusal) = self.probe(self.factor()).await? {
+                return Property::Roomy.fails("a conversion keeps uploads out", refusal);
+            }
+        }
+    }
+
+    fn sleeping_holders(&self, nodes: &[NodeTruth], chunk: &str) -> usize {
+        let holders = (0..nodes.len()).filter(|node| nodes[*node].holds(chunk));
+        holders.filter(|node| self.world.may_sleep(*node)).count()
+    }
+
+    /// Returns to the nodes, the policies and the files from before the events, and waits for the space. Then the limits end.
+    pub(super) async fn check_room_returns(&mut self, fill: &Fill) -> Result<(), Finding> {
+        self.wait(3).await?;
+        for id in self.ledger.files.clone().keys() {
+            self.check_readable(id).await?;
+        }
+        self.replace_lost_nodes();
+        self.restore_policies(fill).await?;
+        let first_files = &self.baseline.files;
+        self.ledger
+            .files
+            .retain(|id, versions| first_files.get(id) == Some(versions));
+        self.clients.abandoned.clear();
+
+        let limit = self.beat * ROOM_TIMEOUT;
+        self.eventually(limit, async |story| story.check_room(fill).await)
+            .await?;
+        self.note("the space has returned, and the limits end");
+        self.world.set_owners(&[Owner::default()]).await;
+        Ok(())
+    }
+
+    /// Adds a substitute for each of the first nodes that is lost or leaves.
+    fn replace_lost_nodes(&mut self) {
+        for node in 0..self.plan.nodes {
+            if self.draining.contains(&node) || !self.world.has_disk(node) {
+                self.note(format!("a new node replaces n{node}"));
+                self.world.add_substitute(node);
+                self.report.happened.insert(Kind::NewNode);
+            }
+        }
+    }
+
+    async fn restore_policies(&mut self, fill: &Fill) -> Result<(), Finding> {
+        if self.world.policy().replication_factor != self.plan.factor {
+            self.world.set_factor(self.plan.factor).await;
+        }
+        let policies = self.ask(&["policies"]).await?;
+        let prefixes = items(&policies["items"])
+            .iter()
+            .map(|policy| text(&policy["prefix"]));
+        for prefix in prefixes.filter(|prefix| prefix.len() > 1) {
+            let change = json!({"prefix": format!("{prefix}*"), "copies": 0, "data_shards": 0, "keep_deleted": "", "quota": 0});
+            self.order(&["policies"], change).await;
+        }
+        self.set_first_policy(fill).await;
+        Ok(())
+    }
+
+    async fn check_room(&mut self, fill: &Fill) -> Result<(), Finding> {
+        self.give_up_lost_files();
+        self.delete_doubtful_files().await?;
+        self.approve_if_needed().await?;
+
+        let nodes = self.world.truth();
+        let chunks: BTreeSet<_> = self.ledger.needed().collect();
+        let needed: usize = chunks
+            .iter()
+            .map(|chunk| self.bytes_needed(fill, &nodes, chunk))
+            .sum();
+        let used = self.world.used_bytes();
+        if used.iter().sum::<u64>() > needed as u64 {
+            let details = format!("{needed} bytes are needed, but the nodes use {used:?}");
+            return Property::Roomy.fails("the space does not return", details);
+        }
+        self.check_redundancy().await?;
+        self.check_no_tasks().await?;
+        if self.baseline.upload_fits
+            && let Some(refusal) = self.probe(self.factor()).await?
+        {
+            let details = format!("the nodes use {used:?}: {refusal}");
+            return Property::Roomy.fails("an upload no longer fits", details);
+        }
+        Ok(())
+    }
+
+    /// Returns the bytes that a chunk may take on all disks together, by the figures of the manual.
+    fn bytes_needed(&self, fill: &Fill, nodes: &[NodeTruth], chunk: &str) -> usize {
+        let copies = self.factor();
+        if self.baseline.coded.contains(chunk) {
+            let shards = fill.data_shards + copies - 1;
+            return shards * (BULK_CHUNK / fill.data_shards + Trailer::LENGTH);
+        }
+        // Two copies must be on nodes that never sleep.
+        let on_sleepers = self.sleeping_holders(nodes, chunk).min(copies);
+        copies.max(on_sleepers + 2) * BULK_CHUNK
+    }
+}
