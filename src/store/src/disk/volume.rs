@@ -368,6 +368,22 @@ impl Volume {
             .map_err(DiskError::at(&path))
     }
 
+    /// Returns true if the attached disk is still there, needs no probe, and is not mounted read-only. The kernel's caches can
+    /// answer all of that.
+    pub(super) fn looks_sound(&self) -> bool {
+        let needs_probe = {
+            let state = self.state();
+            !state.is_prepared || state.failed_prefix.is_some()
+        };
+        let Some(disk) = self.attached().filter(|_| !needs_probe) else {
+            return false;
+        };
+        let is_same =
+            matches!(self.examine(), Ok((Some(found), _)) if found.disk_id == disk.identity.disk_id);
+        // Opening a file for writing changes nothing.
+        is_same && disk.lock.is_in_place() && self.files.create(&self.root.join(SEEN)).is_ok()
+    }
+
     /// Returns true if the disk is there, and is not known to fail all reads.
     pub(crate) fn may_be_read(&self) -> bool {
         let state = self.state();

@@ -293,6 +293,7 @@ impl Disks {
                 bytes: 0,
             };
             reservation.grow_to(size)?;
+            directory.note_use();
             match directory.volume.begin() {
                 Ok(incoming) => {
                     return Ok(NewChunk {

@@ -99,7 +99,7 @@ async fn keep_saved(node: &Node) {
         let is_due = allowance != saved_allowance
             || month.number != saved_month.number
             || month.used.total().saturating_sub(saved_month.used.total()) >= step
-            || saved_at.elapsed() >= SAVE_INTERVAL;
+            || (saved_at.elapsed() >= SAVE_INTERVAL && is_any_awake(node.disks()));
         if !is_due {
             continue;
         }
@@ -160,7 +160,12 @@ fn read_month(directory: &Directory, offset: u64) -> Result<Month, DiskError> {
     Ok(month.with_visitors(&visitors.unwrap_or_default()))
 }
 
-/// Succeeds if one disk has the count.
+fn is_any_awake(disks: &Disks) -> bool {
+    let mut directories = disks.directories().iter();
+    directories.any(|directory| directory.is_usable() && !directory.is_resting())
+}
+
+/// Succeeds if one disk has the count. Disks that rest get it only if all of them do.
 async fn save(node: &Node) -> Result<(), ChunkError> {
     let restored = node.restored_traffic.0.lock().await;
     if restored.is_none() {
@@ -170,10 +175,11 @@ async fn save(node: &Node) -> Result<(), ChunkError> {
     let line = month.to_line() + &month.to_visitors_line();
     let saving = node.on_disks(move |disks| {
         let mut result = Err(DiskError::NotReady);
+        let spares_resting = is_any_awake(disks);
         for directory in disks
             .directories()
             .iter()
-            .filter(|directory| directory.is_usable())
+            .filter(|directory| directory.is_usable() && !(spares_resting && directory.is_resting()))
         {
             let write = |offset| directory.volume.write_note(FILE, offset, line.as_bytes());
             result = result.or(OFFSETS.into_iter().try_for_each(write));

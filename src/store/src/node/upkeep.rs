@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use rand::RngExt as _;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use zephyrfs_agent::Storage as _;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::panics::{blocking, supervise};
@@ -23,6 +23,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// After damage, a disk is read until this many chunks in a row are good for each damaged one. Damage comes in clusters, so much of it needs a full pass.
 const SAMPLE: u64 = 200;
 
+/// A disk rests once it has not been used for this long.
+const IDLE_TIME: Duration = Duration::from_mins(1);
+
+/// It is then woken after this time, for a check and a part of the scrub. So a dead disk counts as healthy for no longer.
+const REST_TIME: Duration = Duration::from_hours(1);
+
+/// A scrub with this period or a shorter one leaves a disk no rest.
+const SHORT_SCRUB: Duration = Duration::from_hours(24);
+
 /// Suspect chunks that are examined at the same time.
 const EXAMINATIONS: usize = 4;
 
@@ -30,7 +39,11 @@ const EXAMINATIONS: usize = 4;
 pub(crate) async fn keep_up(node: &Node, scrub_period: Duration) {
     let of_disks = node.disks.directories().iter().map(|directory| async move {
         tokio::join!(
-            supervise("disk check", || watch(node, directory)),
+            supervise("disk check", || watch(
+                node,
+                directory,
+                scrub_period > SHORT_SCRUB
+            )),
             supervise("scrub", || scrub(node, directory, scrub_period)),
             supervise("sample", || sample_after_damage(node, directory)),
         );
@@ -46,14 +59,25 @@ pub(crate) async fn keep_up(node: &Node, scrub_period: Duration) {
     );
 }
 
-async fn watch(node: &Node, directory: &Arc<Directory>) {
+async fn watch(node: &Node, directory: &Arc<Directory>, allows_rest: bool) {
     let mut heartbeat = node.heartbeat.subscribe();
+    let mut woken_at = Instant::now();
     loop {
+        if directory.take_use() || woken_at.elapsed() >= REST_TIME {
+            woken_at = Instant::now();
+        }
+        let is_idle = allows_rest && woken_at.elapsed() >= IDLE_TIME;
         let directory = Arc::clone(directory);
         let process = Arc::clone(&node.process);
         let checked = node.on_disks(move |disks| {
-            disks.check(&directory)?;
-            disks.save_seen(&directory, || process.seen());
+            let rests = is_idle && directory.may_rest();
+            directory.set_resting(rests);
+            if !rests {
+                disks.check(&directory)?;
+                disks.save_seen(&directory, || process.seen());
+            } else if !directory.has_space_changed() {
+                return Ok(());
+            }
             directory.patrol()
         });
         let delay = match checked.await {
@@ -74,15 +98,17 @@ async fn scrub(node: &Node, directory: &Arc<Directory>, period: Duration) {
     }
 }
 
-/// Goes through the ids in equal steps, and records each step on the disk.
+/// Goes through the ids in equal steps, and records each step on the disk. Steps that are due during a rest follow after it.
 async fn scrub_while_usable(
     node: &Node,
     directory: &Arc<Directory>,
     period: Duration,
 ) -> Result<(), ChunkError> {
-    let width: u16 = if period > Duration::from_hours(24) { 1 } else { 256 };
+    let width: u16 = if period > SHORT_SCRUB { 1 } else { 256 };
     let mut steps = interval((period / (1 << 16) * width.into()).max(Duration::from_millis(1)));
-    steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    if period <= SHORT_SCRUB {
+        steps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    }
     let disk = Arc::clone(directory);
     // A random start reaches all chunks in the end, even if the position can never be saved.
     let mut position = blocking(move || disk.scrub_position())
@@ -108,7 +134,11 @@ async fn scrub_while_usable(
         if let Err(error) = blocking(move || disk.save_scrub_position(position)).await? {
             tracing::debug!(%error, "Cannot save the position of the scrub");
         }
-        steps.tick().await;
+        let finished_at = Instant::now();
+        let has_caught_up = steps.tick().await > finished_at;
+        while has_caught_up && directory.is_resting() {
+            sleep(TICK).await;
+        }
     }
     Ok(())
 }

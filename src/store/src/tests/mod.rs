@@ -7,6 +7,7 @@ mod hangs;
 mod mounts;
 mod proofs;
 mod quirks;
+mod rest;
 mod sequences;
 mod shared_requests;
 pub(crate) mod uploads;

@@ -4,6 +4,7 @@
 
 mod check;
 mod patrol;
+mod rest;
 mod room;
 mod saved;
 mod scan;
@@ -30,6 +31,7 @@ use super::watchdog::Watchdog;
 use crate::chunk_id::ChunkId;
 use crate::copy_name::CopyName;
 use patrol::Patrol;
+use rest::Rest;
 
 /// A directory with chunks, usually on its own disk.
 #[derive(Debug)]
@@ -46,6 +48,7 @@ pub(crate) struct Directory {
     saving_damage: Mutex<()>,
     /// Held while a patrol lists chunks and saves the bad copies, for the same reason.
     patrol: Mutex<Patrol>,
+    rest: Rest,
 }
 
 /// A chunk that a scan found.
@@ -82,6 +85,7 @@ impl Directory {
             checking: Mutex::default(),
             saving_damage: Mutex::default(),
             patrol: Mutex::default(),
+            rest: Rest::default(),
         }
     }
 
@@ -153,7 +157,11 @@ impl Directory {
 
     /// Opens a chunk; `None` if it is not here.
     pub(crate) fn read(&self, id: CopyName) -> Result<Option<ChunkReader>, DiskError> {
-        self.chunk_files.read(id)
+        let opened = self.chunk_files.read(id);
+        if !matches!(opened, Ok(None)) {
+            self.note_use();
+        }
+        opened
     }
 
     /// Gives a durable chunk its name, which [`Self::sync_name`] makes durable. Replaces an existing copy, which may be damaged.
@@ -167,6 +175,7 @@ impl Directory {
 
     /// Makes the name of a chunk durable.
     pub(crate) fn sync_name(&self, id: CopyName, shared: &SharedSync) -> Result<(), DiskError> {
+        self.note_use();
         self.chunk_files.sync_name(id, shared)
     }
 
@@ -259,6 +268,7 @@ impl Directory {
     /// Changes a chunk's file or its entry among the bad copies, and keeps the totals correct. The lock of the prefix keeps a scan
     /// from seeing half of the change.
     fn change<T>(&self, id: CopyName, change: impl FnOnce() -> T) -> T {
+        self.note_use();
         let _unchanging = self.totals.lock(id.prefix());
         let before = self.size_of(id);
         let result = change();
