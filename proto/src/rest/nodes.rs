@@ -62,6 +62,10 @@ pub struct NodeRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub is_neighbour: Option<bool>,
+    /// Only in a list, for a node that the caller probably reaches through a relay: true.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub is_relayed: Option<bool>,
     /// Only for a single node in a network with volunteers: who has reached each of its addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<NodeRoute>,

@@ -128,6 +128,7 @@ fields!(details: NodeDetails => {
 } for wire::NodeRecord, NodeRecord {
     nearly_full: is_nearly_full(&details.node, details.beat.as_ref()).then_some(true),
     is_neighbour: None::<bool>,
+    is_relayed: None::<bool>,
     routes: Vec::<NodeRoute>::new(),
     advice: None::<String>,
 });

@@ -123,6 +123,11 @@ impl Route<'_> {
     pub fn is_read_from_outside(&self) -> bool {
         self.sighting.is_some_and(|sighting| sighting.is_outside)
     }
+
+    /// Returns true if the address is known to work from outside the node's site.
+    fn is_proven(&self) -> bool {
+        self.check == Check::Public || self.is_read_from_outside()
+    }
 }
 
 /// The addresses of a node for one caller.
@@ -191,17 +196,24 @@ impl NodeRow {
         }
     }
 
+    /// Returns true if a caller at a site probably reaches the node through a relay. It may lack IPv6.
+    pub fn is_relayed_for(&self, caller: Option<Site>) -> bool {
+        let is_neighbour = caller.is_some() && caller == self.site();
+        let has_relay = self.routes().any(|route| route.relay.is_some());
+        let is_direct = |route: Route<'_>| route.relay.is_none() && !route.is_ipv6() && route.is_proven();
+        has_relay && !is_neighbour && !self.routes().any(is_direct)
+    }
+
     /// Orders the addresses for a caller at a site.
     pub fn directions(&self, caller: Option<Site>) -> Directions<'_> {
         // A caller in a container has a subnet of its own, but reaches the LAN of its machine.
         let is_neighbour = caller.is_some() && caller == self.site();
         let mut routes: Vec<_> = self.routes().collect();
-        let is_proven = |route: &Route<'_>| route.check == Check::Public || route.is_read_from_outside();
-        let has_ipv4 = routes.iter().any(|route| !route.is_ipv6() && is_proven(route));
+        let has_ipv4 = routes.iter().any(|route| !route.is_ipv6() && route.is_proven());
         routes.sort_by_key(|route| {
             // Otherwise witnesses would never find out whether IPv4 works too.
             let is_postponed = route.is_ipv6() && !has_ipv4;
-            let has_failed = route.check == Check::Failed && !is_proven(route);
+            let has_failed = route.check == Check::Failed && !route.is_proven();
             (
                 is_postponed,
                 has_failed,

@@ -120,6 +120,18 @@ fn only_a_neighbour_is_sent_to_a_private_address() {
 }
 
 #[test]
+fn node_is_relayed_unless_a_direct_address_works_for_the_caller() {
+    let is_relayed = |check: &str, caller: &str| {
+        let row = volunteer("a", HOME, &[("relay", "public"), (HOME, check), LAN]).row;
+        row.is_relayed_for(Some(Site::of(caller.parse().unwrap())))
+    };
+    assert!(is_relayed("failed", "203.0.113.7"));
+    assert!(!is_relayed("public", "203.0.113.7"));
+    assert!(!is_relayed("failed", HOME));
+    assert!(!open("a").row.is_relayed_for(None));
+}
+
+#[test]
 fn plain_address_that_a_volunteer_has_registered_earlier_reaches_no_client() {
     let mut row = open("a").row;
     row.addresses = vec!["http://192.168.1.1".to_owned()];

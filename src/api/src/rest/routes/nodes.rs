@@ -198,6 +198,7 @@ pub(super) fn listed_record(details: NodeDetails, caller: &Scope) -> NodeRecord 
     let site = caller.address().map(Site::of);
     NodeRecord {
         is_neighbour: (details.node.reports_routes() && details.node.site() == site).then_some(true),
+        is_relayed: details.node.is_relayed_for(site).then_some(true),
         ..NodeRecord::convert(details)
     }
 }

@@ -200,6 +200,7 @@ fn for_reader(mut node: NodeRecord) -> NodeRecord {
         // The description of the API demands a valid time.
         registered_at: node.registered_at,
         is_neighbour: node.is_neighbour,
+        is_relayed: node.is_relayed,
         ..NodeRecord::default()
     }
 }
