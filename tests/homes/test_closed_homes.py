@@ -225,3 +225,17 @@ def test_upload_outlasts_a_restart_of_the_only_relay(internet, cluster):
         relay.start()
         upload.result()
     ana.assert_reads("photos", photos)
+
+
+def test_reader_prefers_direct_copies_to_relayed_ones(internet, cluster):
+    Gateway(cluster, cluster.host, "relay")
+    open_volunteers(cluster, "ben")
+    relayed_volunteers(cluster, "cat", "dan")
+    ana = User(cluster, Server(internet, "ana"))
+    photos = random_files(count=16, size=500_000)
+    ana.put("photos", photos, "--durability=3")
+    line = cluster.host.site.line
+    before = line.sent_bytes
+    ana.assert_reads("photos", photos)
+    # Equal shares would be more than 5 MB.
+    assert line.sent_bytes - before < 1_600_000

@@ -47,6 +47,21 @@ def test_uploads_cross_a_slow_uplink_once(internet, cluster):
     assert times_sent(line, 4 * MB, lambda: gateway.request("PUT", "ana/film", os.urandom(4 * MB))) < 1.2
 
 
+def test_small_files_cross_a_slow_uplink_once(internet, cluster):
+    open_volunteers(cluster, "ben", "cat", "dan")
+    ana = User(cluster, at_home(internet, "ana"))
+    line = ana.host.site.line
+    line.up_mbits = 8
+    notes = random_files(count=400, size=50_000)
+    before = line.sent_bytes
+    ana.put("notes", notes, "--durability=3")
+    ratio = (line.sent_bytes - before) / (20 * MB)
+    print(f"{ratio:.2f} bytes for each stored byte")
+    # The first files go directly until the queue shows. Without forwarding, it is 3.2.
+    assert ratio < 1.7
+    ana.assert_reads("notes", notes)
+
+
 def test_nodes_with_slower_uplinks_forward_little(internet, cluster):
     nodes = open_volunteers(cluster, "ben", "cat")
     for node in nodes:

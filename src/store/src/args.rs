@@ -8,14 +8,12 @@ use std::time::Duration;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand as _, ValueEnum};
 use tonic::transport::Uri;
+use zephyrfs_runtime::size::parse_rate;
 use zephyrfs_server::help_files::HelpFiles;
 use zephyrfs_server::logging::{LogFormat, LogLevel};
 use zephyrfs_tls::CredentialArgs;
 
 use crate::control::OwnerCommand;
-
-/// Lowest limit on a rate, in bytes per second. Below it, a few transfers at once look stalled to their clients.
-const MIN_RATE: u64 = 32_000;
 
 /// Storage node of ZephyrFS: keeps chunks as files, and serves them over HTTP
 ///
@@ -66,10 +64,10 @@ pub(crate) struct Args {
     #[arg(long, env = "STORE_MAX_SIZE", value_name = "SIZE", value_parser = size)]
     pub(crate) max_size: Option<u64>,
     /// Maximum rate at which the node sends, such as 500kB/s or 4Mbit/s [default: no limit]
-    #[arg(long, env = "STORE_UPLOAD_RATE", value_name = "RATE", value_parser = rate)]
+    #[arg(long, env = "STORE_UPLOAD_RATE", value_name = "RATE", value_parser = parse_rate)]
     pub(crate) upload_rate: Option<u64>,
     /// Maximum rate at which the node receives, such as 2MB/s or 16Mbit/s [default: no limit]
-    #[arg(long, env = "STORE_DOWNLOAD_RATE", value_name = "RATE", value_parser = rate)]
+    #[arg(long, env = "STORE_DOWNLOAD_RATE", value_name = "RATE", value_parser = parse_rate)]
     pub(crate) download_rate: Option<u64>,
     /// Maximum traffic in a calendar month, sent and received together, such as 200GB [default: no limit]
     #[arg(long, env = "STORE_MONTHLY_TRAFFIC", value_name = "SIZE", value_parser = monthly_traffic)]
@@ -226,23 +224,6 @@ fn monthly_traffic(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Returns bytes per second. Providers name rates in bits, and `Mb` could mean either unit.
-fn rate(text: &str) -> Result<u64, String> {
-    let text = text.trim();
-    let amount = text.strip_suffix("/s").unwrap_or(text);
-    let bits = amount.strip_suffix("bit").or_else(|| amount.strip_suffix("bps"));
-    let bytes = match bits {
-        Some(bits) => zephyrfs_runtime::size::parse(bits).map(|bits| bits / 8),
-        None if amount.ends_with('b') => None,
-        None => zephyrfs_runtime::size::parse(amount),
-    };
-    match bytes {
-        Some(bytes) if bytes >= MIN_RATE => Ok(bytes),
-        Some(_) => Err("must be at least 32kB/s, which is 256kbit/s".to_owned()),
-        None => Err("must be a rate in bytes or bits, such as 500kB/s or 4Mbit/s".to_owned()),
-    }
-}
-
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     match zephyrfs_runtime::duration::parse(text) {
         Some(Duration::ZERO) => Err("must be more than zero".to_owned()),
@@ -257,23 +238,11 @@ mod tests {
 
     use clap::Parser as _;
 
-    use super::{Args, Request, command, parse, rate};
+    use super::{Args, Request, command, parse};
 
     #[test]
     fn command_line_is_consistent() {
         command().debug_assert();
-    }
-
-    #[test]
-    fn rates_are_read_in_bytes_or_bits() {
-        for text in [
-            "500kB/s", "500 kB", "0.5MB/s", "500000", "4Mbit/s", "4 Mbit", "4Mbps",
-        ] {
-            assert_eq!(rate(text), Ok(500_000), "{text}");
-        }
-        for wrong in ["", "0", "500", "4Mb/s", "4MB/h", "-1MB", "255kbit/s", "fast"] {
-            assert!(rate(wrong).is_err(), "{wrong}");
-        }
     }
 
     #[test]

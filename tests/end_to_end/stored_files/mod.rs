@@ -11,6 +11,7 @@ mod encryption;
 mod file_systems;
 mod full_coordinator;
 mod history;
+mod mirror_costs;
 mod nodes;
 mod owners;
 mod partial_history;

@@ -11,6 +11,7 @@ use zephyrfs_client::{
     ClientError, Exclusions, Files, Forwarding, GetOptions, LocalFiles, MAX_CHUNK, Moment, Outcome, Report,
     StoreOptions, escape,
 };
+use zephyrfs_runtime::size::parse_rate;
 
 use super::input::Input;
 use super::{exclude_file, report};
@@ -52,7 +53,7 @@ pub(crate) struct PutArgs {
     /// Confirm up to this many deletions, and change nothing if there are more [default: keep the files of subfolders that have become empty, and delete most of a folder only after asking on a terminal]
     #[arg(long, value_name = "N", requires = "delete")]
     max_delete: Option<usize>,
-    /// Have the nodes read their copies of unchanged files, even in a folder that is healthy
+    /// Read all local files, even those that look unchanged, and have the nodes read their copies
     #[arg(long)]
     verify: bool,
     #[command(flatten)]
@@ -92,6 +93,9 @@ pub(crate) struct PutArgs {
         default_value = "auto"
     )]
     forwarding: Forwarding,
+    /// Maximum rate at which to send, such as 500kB/s or 4Mbit/s [default: no limit]
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+    limit_rate: Option<u64>,
 }
 
 impl PutArgs {
@@ -141,6 +145,7 @@ impl PutArgs {
         options.max_delete = self.max_delete;
         options.allow_empty = self.allow_empty;
         options.verify = self.verify;
+        options.cache = StoreOptions::default_cache();
         options.content_type.clone_from(&self.content_type);
         options.metadata = self.metadata.iter().cloned().collect();
         options
@@ -198,6 +203,9 @@ pub(crate) struct GetArgs {
     /// Zone of this machine; chunks are read from the nearest working node
     #[arg(long, env = "COORDINATOR_ZONE")]
     zone: Option<String>,
+    /// Maximum rate at which to receive, such as 2MB/s or 16Mbit/s [default: no limit]
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+    limit_rate: Option<u64>,
 }
 
 /// Result of `file get`.
@@ -266,7 +274,9 @@ async fn put_input(
     }
     let options = args.store_options();
     let store = async |files: Files| -> Result<Report, CliError> {
-        let files = files.with_forwarding(args.forwarding);
+        let files = files
+            .with_forwarding(args.forwarding)
+            .with_rate_limit(args.limit_rate);
         let Some(id) = args.target() else {
             let local = spool(input).await?;
             return Ok(files.store(local, &options).await?);
@@ -305,7 +315,8 @@ async fn put_paths(
     let store = async |files: Files| {
         let files = files
             .with_confirmation(confirm_deletion)
-            .with_forwarding(args.forwarding);
+            .with_forwarding(args.forwarding)
+            .with_rate_limit(args.limit_rate);
         files.store(local, &options).await
     };
     let report = with_bar(session, &args.keys, store).await??;
@@ -440,7 +451,8 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
     let read = async |files: Files| {
         let mut files = files
             .with_unencrypted(args.allow_unencrypted)
-            .with_zone(args.zone);
+            .with_zone(args.zone)
+            .with_rate_limit(args.limit_rate);
         // The bar would overwrite the content on a terminal, or the output of the next program.
         if args.to == Path::new(STANDARD) {
             files = files.with_progress(|_, _| {});

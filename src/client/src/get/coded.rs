@@ -75,6 +75,8 @@ impl Reader {
                         && body.add(&part)
                     {
                         load.add(part.len() as u64);
+                        let limit = &self.transfer.files.speeds.limit;
+                        limit.pace_download(chunk.stored_size, part.len()).await;
                     }
                     Ok(body.finish())
                 })
@@ -146,6 +148,7 @@ impl Reader {
                 has_failed,
                 !node.is_active,
                 prospect.is_much_slower,
+                node.is_relayed,
                 node.distance,
                 !node.is_neighbour,
                 shard.is_parity(),

@@ -76,9 +76,12 @@ impl Reader {
             Some(visitor) => visitor.turn().await,
             None => None,
         };
+        let limit = &self.transfer.files.speeds.limit;
+        let _admitted = limit.admit_download(chunk.stored_size).await;
         let mut receiver = Receiver::new(buffer);
         let mut overtaken = Vec::new();
-        let mut may_move = true;
+        // Under a limit, every node looks slow.
+        let mut may_move = !limit.is_set();
         let mut failures = Failures::default();
         let mut backoff = Backoff::default();
         let mut holders = chunk.holders.clone();
@@ -127,8 +130,8 @@ impl Reader {
                 } else {
                     0
                 };
-                let source =
-                    PacedDownload::new(download, load, &self.transfer.files.speeds, rivals, repeated);
+                let speeds = &self.transfer.files.speeds;
+                let source = PacedDownload::new(download, load, speeds, rivals, repeated, chunk.stored_size);
                 let fault;
                 (receiver, fault) = receiver.receive(source, chunk).await?;
                 match fault {
@@ -275,6 +278,7 @@ impl Reader {
                 has_failed,
                 !node.is_active,
                 prospect.is_much_slower,
+                node.is_relayed,
                 node.distance,
                 !node.is_neighbour,
                 prospect.wait,

@@ -38,6 +38,7 @@ pub(crate) struct PacedDownload {
     rivals: Vec<String>,
     /// Bytes that a rival would have to send again.
     repeated: u64,
+    chunk_size: u64,
     /// The time of each recent check, with the bytes that remained then. The newest one is last.
     checks: VecDeque<(Instant, u64)>,
 }
@@ -50,6 +51,7 @@ impl PacedDownload {
         speeds: &Speeds,
         rivals: Vec<String>,
         repeated: u64,
+        chunk_size: u64,
     ) -> Self {
         Self {
             download,
@@ -58,6 +60,7 @@ impl PacedDownload {
             speeds: speeds.clone(),
             rivals,
             repeated,
+            chunk_size,
         }
     }
 
@@ -90,6 +93,10 @@ impl PacedDownload {
         };
         if let Some(bytes) = &part {
             self.load.add(bytes.len() as u64);
+            self.speeds
+                .limit
+                .pace_download(self.chunk_size, bytes.len())
+                .await;
         }
         Ok(part)
     }

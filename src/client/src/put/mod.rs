@@ -2,6 +2,7 @@
 
 pub(crate) mod chunker;
 pub(crate) mod content;
+mod deliveries;
 pub(crate) mod options;
 pub(crate) mod parts;
 pub(crate) mod renewal;

@@ -1,6 +1,7 @@
 //! The options of a write.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 /// Options of [`Files::store`](crate::Files::store).
 #[derive(Debug, Clone, Default)]
@@ -22,8 +23,11 @@ pub struct StoreOptions {
     pub max_delete: Option<usize>,
     /// Let an empty [stream](crate::Files::put_stream) replace a file that has content.
     pub allow_empty: bool,
-    /// Let the nodes read their copies of unchanged files in a folder, even if the coordinator lists them as healthy.
+    /// Read all files of a folder, and let the nodes read their copies of unchanged ones even if the coordinator lists them as healthy.
     pub verify: bool,
+    /// Directory in which calls remember the files of folders, so that they need not read unchanged ones again. See
+    /// [`Self::default_cache`].
+    pub cache: Option<PathBuf>,
     /// Without a key, change nothing if an encrypted file would be replaced, or if plain files would join or succeed it.
     /// With a key, report a notice if new files join some that have another one.
     pub keep_encrypted: bool,
@@ -36,6 +40,16 @@ pub struct StoreOptions {
 }
 
 impl StoreOptions {
+    /// Returns the cache of the command line: `zephyrfs` in the user's cache directory. `None` if the user has none.
+    pub fn default_cache() -> Option<PathBuf> {
+        let directory = |name| {
+            let path = PathBuf::from(std::env::var_os(name)?);
+            path.is_absolute().then_some(path)
+        };
+        let caches = directory("XDG_CACHE_HOME").or_else(|| Some(directory("HOME")?.join(".cache")));
+        Some(caches?.join("zephyrfs"))
+    }
+
     pub(crate) fn has_metadata(&self) -> bool {
         self.content_type.is_some() || !self.metadata.is_empty()
     }

@@ -19,6 +19,7 @@ use zephyrfs_proto::coordinator::ChunkTargets;
 use zephyrfs_tls::ChunkOperation;
 
 use super::content::HashedFile;
+use super::deliveries::Delivery;
 use super::retry::{MayImprove, needs_other_nodes};
 use super::writer::Writer;
 use crate::report::CopyCount;
@@ -195,6 +196,8 @@ struct Copies<'r> {
     waiting: BTreeMap<&'r str, &'r str>,
     /// Nodes with one address may be one machine, so they count once.
     holders: BTreeSet<String>,
+    /// The ids of the nodes that count.
+    confirmed: Vec<String>,
     /// The nodes that were left because others were much faster.
     slow: Vec<&'r str>,
     awaits_deletion: bool,
@@ -279,11 +282,23 @@ impl<'r> Round<'r> {
                 awaits_deletion: false,
             });
         }
+        let hash = self.file.chunks[position].hash;
+        let mut delivery = self.writer.deliveries.turn(hash).await;
+        let delivered = delivery.copies_for(targets, self.plan.wanted_copies);
+        if delivered >= self.plan.copies {
+            if let Some(receipt) = &delivery.receipt {
+                self.receipts.0.lock().insert(position, receipt.clone());
+            }
+            return Ok(SentChunk {
+                copies: delivered,
+                awaits_deletion: false,
+            });
+        }
         let _slot = transfer.window.slot().await?;
         let mut nodes = self.usable_nodes(targets);
         let chunk = OutgoingChunk {
             position,
-            id: self.file.chunks[position].hash.to_string(),
+            id: hash.to_string(),
             size: self.file.chunks[position].size,
             targets,
             tickets: self.tickets(position, &nodes).await?,
@@ -312,6 +327,7 @@ impl<'r> Round<'r> {
         let mut copies = Copies {
             waiting: nodes,
             holders: BTreeSet::new(),
+            confirmed: Vec::new(),
             slow: Vec::new(),
             awaits_deletion: targets.is_waiting,
         };
@@ -328,6 +344,14 @@ impl<'r> Round<'r> {
         }
         if is_complete {
             chunk.release_content().await;
+        }
+        // The coordinator learns of copies with vouchers only from this file's commit.
+        if is_complete && self.vouchers.is_none() {
+            *delivery = Delivery {
+                nodes: copies.confirmed,
+                wanted_copies: self.plan.wanted_copies,
+                receipt: self.receipts.0.lock().get(&position).cloned(),
+            };
         }
         Ok(SentChunk {
             copies: copies.holders.len(),
@@ -473,7 +497,10 @@ impl<'r> Round<'r> {
         let client = chunk.tickets.client(node);
         let address = copies.waiting.remove(node).unwrap_or_default();
         match answer {
-            Ok(()) if copies.holders.insert(client.machine(address).to_owned()) => suspects.clear(node),
+            Ok(()) if copies.holders.insert(client.machine(address).to_owned()) => {
+                copies.confirmed.push(node.to_owned());
+                suspects.clear(node);
+            }
             Ok(()) => {
                 let reason = format!("{address}: several nodes have this address");
                 self.exclude(node, NodeFailure::new(reason));
@@ -578,9 +605,13 @@ impl<'r> Round<'r> {
         forward_to: &[&str],
     ) -> Result<Result<Option<OpenForwarding>, NodeError>, ClientError> {
         let loaded = self.content(chunk).await?;
+        let speeds = &self.writer.transfer.files.speeds;
+        let joins_crowd = chunk.size < LARGE_CHUNK && !speeds.uplink.is_local(node, address);
+        let small_upload = joins_crowd.then(|| speeds.uplink.begin_small_upload());
+        speeds.limit.admit(chunk.size).await;
         let body = match &loaded.bytes {
-            Some(bytes) => bytes.clone().into(),
-            None => reqwest::Body::wrap_stream(self.file.stream(chunk.position)),
+            Some(bytes) => speeds.limit.body(bytes.clone()),
+            None => speeds.limit.streamed_body(self.file.stream(chunk.position)),
         };
         let client = chunk.tickets.client(node);
         let name = chunk.name_on(node);
@@ -594,6 +625,9 @@ impl<'r> Round<'r> {
             Ok(stored) => stored,
             Err(error) => return Ok(Err(error)),
         };
+        if let Some(upload) = small_upload {
+            upload.finish(chunk.size);
+        }
         self.writer.sent.fetch_add(chunk.size, Ordering::Relaxed);
         if let Some(receipt) = stored.receipt {
             self.receipts.0.lock().insert(chunk.position, receipt);

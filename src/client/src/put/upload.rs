@@ -242,6 +242,7 @@ impl<'w> Upload<'w> {
 
     /// Sends the copies that the coordinator has missed at a commit, and avoids the nodes that have not reported theirs.
     pub(crate) async fn send_again(&mut self) -> Result<(), ClientError> {
+        self.writer.deliveries.forget(&self.file.chunks);
         // A voucher can be outdated through no fault of its node. This time, the nodes report themselves.
         let had_vouchers = self
             .vouchers

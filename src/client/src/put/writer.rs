@@ -7,6 +7,7 @@ use zephyrfs_api_client::{ClientError, IdempotencyKey};
 use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_proto::coordinator::UploadLimits;
 
+use super::deliveries::Deliveries;
 use super::options::StoreOptions;
 use crate::content::MAX_CHUNK;
 use crate::content::boundaries::CONTENT_DEFINED_SIZES;
@@ -24,6 +25,7 @@ pub(crate) struct Writer {
     pub(crate) limits: UploadLimits,
     /// Bytes that storage nodes have accepted.
     pub(crate) sent: AtomicU64,
+    pub(super) deliveries: Deliveries,
     /// See [`Report::copies`].
     copies: Mutex<Option<CopyCount>>,
 }
@@ -87,6 +89,7 @@ impl Writer {
             compares_keys,
             limits,
             sent: AtomicU64::new(0),
+            deliveries: Deliveries::default(),
             copies: Mutex::default(),
         }
     }

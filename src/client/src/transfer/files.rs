@@ -10,6 +10,7 @@ use zephyrfs_runtime::Random;
 
 use super::node_list::NodeList;
 use super::speeds::Speeds;
+use super::speeds::limit::RateLimit;
 use super::suspects::Suspects;
 use super::visitors::{Refusals, Visitor};
 use crate::content::keys::Keys;
@@ -111,6 +112,13 @@ impl Files {
     #[must_use]
     pub const fn with_forwarding(mut self, forwarding: Forwarding) -> Self {
         self.speeds.uplink.mode = forwarding;
+        self
+    }
+
+    /// Limits the transfers with storage nodes to this many bytes per second, but at least 32,000. Later clones share the limit.
+    #[must_use]
+    pub fn with_rate_limit(mut self, bytes_per_second: Option<u64>) -> Self {
+        self.speeds.limit = RateLimit::new(bytes_per_second);
         self
     }
 

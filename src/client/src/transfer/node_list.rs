@@ -26,6 +26,8 @@ pub(crate) struct ListedNode {
     pub(crate) distance: Distance,
     /// It is behind the client's own router.
     pub(crate) is_neighbour: bool,
+    /// The client probably reaches it only through a relay.
+    pub(crate) is_relayed: bool,
 }
 
 /// The smallest area that a node shares with the client, the nearest first.
@@ -71,6 +73,7 @@ impl NodeList {
                 is_active: record.status == "active",
                 distance,
                 is_neighbour: record.is_neighbour == Some(true),
+                is_relayed: record.is_relayed == Some(true),
             };
             by_id.insert(record.node_id, node);
         }

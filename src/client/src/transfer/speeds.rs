@@ -1,6 +1,8 @@
 //! How fast each node has sent lately, and how much it still has to send. Readers choose their nodes by that.
 //! Writers use the measurements in [`uplink`].
 
+mod crowd;
+pub(crate) mod limit;
 pub(crate) mod uplink;
 
 use std::collections::BTreeMap;
@@ -33,6 +35,7 @@ const MUCH_SLOWER: f64 = 4.0;
 pub(crate) struct Speeds {
     meters: Arc<Mutex<BTreeMap<String, Meter>>>,
     pub(crate) uplink: uplink::Uplink,
+    pub(crate) limit: limit::RateLimit,
 }
 
 /// All transfers from one node share its line, so they are measured together.

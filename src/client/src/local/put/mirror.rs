@@ -34,7 +34,8 @@ pub(super) struct Comparison {
 
 /// A stored entry that needs no upload if the local one is equal.
 pub(super) struct Healthy {
-    content: blake3::Hash,
+    /// As from [`content_of`].
+    pub(super) content: blake3::Hash,
     attributes: Option<FileAttributes>,
     expires: bool,
 }
@@ -46,14 +47,19 @@ fn digest(content_id: &str, hash: &str) -> blake3::Hash {
         .finalize()
 }
 
+/// Returns a digest that is equal for files with the same content in the same chunks.
+pub(super) fn content_of(file: &HashedFile) -> blake3::Hash {
+    digest(&file.content_id(), &file.hash)
+}
+
 impl Healthy {
     pub(super) fn has_content_of(&self, file: &HashedFile) -> bool {
-        self.content == digest(&file.content_id(), &file.hash)
+        self.content == content_of(file)
     }
 
     /// Returns true if a write of equal content has an effect. A file that expires gets a new age.
-    pub(super) fn needs_write(&self, file: &HashedFile) -> bool {
-        self.expires || self.attributes != file.attributes
+    pub(super) fn needs_write(&self, attributes: Option<&FileAttributes>) -> bool {
+        self.expires || self.attributes.as_ref() != attributes
     }
 }
 

@@ -6,6 +6,7 @@ mod mirror;
 mod pipe;
 mod pipeline;
 mod single;
+mod stamps;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -23,6 +24,7 @@ use crate::report::{Outcome, Report};
 use crate::transfer::files::Files;
 use local_files::{LocalFiles, LocalFolder};
 use mirror::Comparison;
+use stamps::Stamps;
 
 /// Options for storing files.
 #[derive(Debug, Clone)]
@@ -145,7 +147,9 @@ impl Files {
         }
 
         transfer.start(local.files.iter().map(|file| file.size).sum());
-        Box::pin(pipeline::store_all(&writer, local.files, &healthy, &mut report)).await;
+        let stamps = Stamps::new(&writer, &local.folders);
+        let storing = pipeline::store_all(&writer, local.files, healthy, stamps, &mut report);
+        Box::pin(storing).await?;
         writer.sum_up(&mut report);
 
         let mut failures = report.failures.iter();

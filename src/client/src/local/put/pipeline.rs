@@ -6,6 +6,7 @@
 
 use std::collections::HashMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
@@ -17,6 +18,7 @@ use zephyrfs_api_client::ClientError;
 use zephyrfs_runtime::panics::blocking;
 
 use super::mirror::Healthy;
+use super::stamps::Stamps;
 use crate::content::attributes::Kind;
 use crate::content::chunking::ChunkFormat;
 use crate::put::chunker::Chunker;
@@ -50,26 +52,42 @@ struct Pipeline<'w> {
     writer: &'w Writer,
     /// The stored files that need no upload if the local ones are equal.
     healthy: &'w HashMap<String, Healthy>,
+    stamps: Arc<Stamps>,
     report: Mutex<&'w mut Report>,
 }
 
-/// Stores files, and adds the outcome or the failure of each to the report.
+/// Stores files, and adds the outcome or the failure of each to the report. It fails only after a panic.
 pub(super) async fn store_all(
     writer: &Writer,
     files: Vec<LocalFile>,
-    healthy: &HashMap<String, Healthy>,
+    healthy: HashMap<String, Healthy>,
+    mut stamps: Stamps,
     report: &mut Report,
-) {
+) -> Result<(), ClientError> {
+    let may_skip = !writer.options.has_metadata();
+    let set_unchanged_aside = move || {
+        stamps.load();
+        let is_unchanged = |file: &LocalFile| may_skip && stamps.is_unchanged(file, &healthy);
+        let (unchanged, others): (Vec<_>, Vec<_>) = files.into_iter().partition(is_unchanged);
+        (unchanged, others, healthy, stamps)
+    };
+    let (unchanged, files, healthy, stamps) = blocking(set_unchanged_aside).await?;
+    for file in unchanged {
+        writer.transfer.advance(file.size);
+        report.add(file.id.unwrap_or_default(), file.size, Outcome::Unchanged);
+    }
+
     let pipeline = Pipeline {
         writer,
-        healthy,
+        healthy: &healthy,
+        stamps: Arc::new(stamps),
         report: Mutex::new(report),
     };
     let (hashed, to_begin) = mpsc::channel(BATCH);
     let hashing = pipeline.hash_all(files, hashed);
     if writer.options.dry_run {
         tokio::join!(biased; hashing, pipeline.rehearse_all(to_begin));
-        return;
+        return Ok(());
     }
     let (begun, to_send) = mpsc::channel(BATCH);
     let (sent, to_commit) = mpsc::channel(BATCH);
@@ -77,6 +95,11 @@ pub(super) async fn store_all(
     let sending = pipeline.send_all(to_send, sent);
     let committing = pipeline.commit_all(to_commit);
     tokio::join!(biased; hashing, beginning, sending, committing);
+
+    let stamps = Arc::clone(&pipeline.stamps);
+    let notice = blocking(move || stamps.save()).await?;
+    pipeline.report.lock().notices.extend(notice);
+    Ok(())
 }
 
 /// Sends and commits one upload that has begun.
@@ -85,6 +108,7 @@ pub(super) async fn complete(writer: &Writer, mut upload: Upload<'_>) -> Report 
     let pipeline = Pipeline {
         writer,
         healthy: &HashMap::new(),
+        stamps: Arc::default(),
         report: Mutex::new(&mut report),
     };
     let commit = match upload.send().await {
@@ -122,6 +146,7 @@ impl<'w> Pipeline<'w> {
         }
         let key = self.writer.key().cloned();
         let is_content_defined = self.writer.options.content_defined_chunks;
+        let stamps = Arc::clone(&self.stamps);
         let read_all = move || {
             let read = |(file, chunker): (LocalFile, Result<Chunker, ClientError>)| {
                 let format = ChunkFormat {
@@ -129,7 +154,7 @@ impl<'w> Pipeline<'w> {
                     is_content_defined,
                     key: key.as_ref(),
                 };
-                HashedFile::read(file, format)
+                stamps.read(file, format)
             };
             jobs.into_iter().map(read).collect::<Vec<_>>()
         };
@@ -176,7 +201,7 @@ impl<'w> Pipeline<'w> {
         let Some(stored) = stored.filter(|stored| stored.has_content_of(&file)) else {
             return Some(Upload::new(self.writer, file));
         };
-        if stored.needs_write(&file) || self.writer.options.has_metadata() {
+        if stored.needs_write(file.attributes.as_ref()) || self.writer.options.has_metadata() {
             let mut upload = Upload::new(self.writer, file);
             upload.trusts_copies = true;
             return Some(upload);

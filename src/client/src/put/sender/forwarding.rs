@@ -14,7 +14,7 @@ use zephyrfs_api_client::forwarding::{Arrival, MAX_PROBE, OpenForwarding};
 use zephyrfs_api_client::{ClientError, Forwarding, NodeError};
 
 use super::{OutgoingChunk, Round};
-use crate::transfer::speeds::uplink::{Forwarder, LineUse, Uplink};
+use crate::transfer::speeds::uplink::{Forwarder, LARGE_CHUNK, LineUse, Uplink};
 
 /// Longest wait for the first answer to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -89,6 +89,12 @@ impl<'r> Round<'r> {
         if let Some(route) = self.known_route(&mut nodes) {
             return Some(route);
         }
+        // Probes by all the small chunks in transit would cost as much as their copies.
+        let _probing = if chunk.size < LARGE_CHUNK && uplink.mode == Forwarding::Auto {
+            Some(uplink.probing.try_lock().ok()?)
+        } else {
+            None
+        };
         self.probe(chunk, &nodes).await;
         self.known_route(&mut nodes)
     }
@@ -167,11 +173,12 @@ impl<'r> Round<'r> {
         let forwarder = &route.forwarder;
         let others: Vec<_> = route.others.keys().copied().collect();
         let mut result = Forwarded::default();
-        let line = self.uplink().begin_upload();
+        let began = Instant::now();
+        let line = (chunk.size >= LARGE_CHUNK).then(|| self.uplink().begin_upload());
         let sent = tokio::select! {
             biased;
             sent = self.put(chunk, forwarder.node, route.address, &others) => sent?,
-            () = self.until_overdue(&line, chunk.size * (others.len() as u64 + 1)) => {
+            () = self.until_overdue(line.as_ref(), chunk.size * (others.len() as u64 + 1)) => {
                 forwarder.record_failure();
                 result.slow.push(forwarder.node);
                 return Ok(result);
@@ -185,7 +192,8 @@ impl<'r> Round<'r> {
             }
         };
         result.answers.push((forwarder.node, Ok(())));
-        let own_time = line.finish(chunk.size) * others.len() as u32;
+        let upload_time = line.map_or_else(|| began.elapsed(), |line| line.finish(chunk.size));
+        let own_time = upload_time * others.len() as u32;
         let is_limited = self.uplink().mode == Forwarding::Auto && forwarder.is_limited();
         if let Some(forwarding) = forwarding.filter(|_| !is_limited) {
             // The next chunk can use the uplink meanwhile.
@@ -196,12 +204,14 @@ impl<'r> Round<'r> {
         Ok(result)
     }
 
-    /// Returns once an upload has taken longer than the line needs for these bytes.
-    async fn until_overdue(&self, line: &LineUse<'_>, bytes: u64) {
-        let Some(expected) = self.uplink().time_for(bytes) else {
+    /// Returns once a large upload has taken longer than the line needs for these bytes.
+    async fn until_overdue(&self, line: Option<&LineUse<'_>>, bytes: u64) {
+        let is_judged = self.uplink().mode == Forwarding::Auto;
+        let Some(line) = line.filter(|line| is_judged && line.time_for(bytes).is_some()) else {
             return pending().await;
         };
-        while self.uplink().mode == Forwarding::Always || line.time() < expected.saturating_add(TOLERANCE) {
+        let is_in_time = |expected: Duration| line.time() < expected.saturating_add(TOLERANCE);
+        while line.time_for(bytes).is_none_or(is_in_time) {
             sleep(CHECK_INTERVAL).await;
         }
     }

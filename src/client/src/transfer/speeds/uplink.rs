@@ -9,10 +9,14 @@ use tokio::time::Instant;
 use zephyrfs_api_client::Forwarding;
 use zephyrfs_api_client::forwarding::{Probe, is_local_address};
 
+use super::crowd::Crowd;
 use super::time_at;
 
-/// Smaller chunks take their time for round trips, and forwarding adds some.
+/// Smaller chunks take their time for round trips, and forwarding adds some. It pays only while they queue for the line.
 pub(crate) const LARGE_CHUNK: u64 = 256 << 10;
+
+/// The requests that confirm the copies of a smaller chunk would cost about as much as the copies.
+const MIN_FORWARDED: u64 = 4 << 10;
 
 /// Few homes have a faster uplink, so trying their nodes would only waste their traffic. In bytes per second.
 const FAST_UPLINK: f64 = 6.25e6;
@@ -31,6 +35,8 @@ const MAX_FAILURES: u32 = 3;
 pub(crate) struct Uplink {
     pub(crate) mode: Forwarding,
     state: Arc<Mutex<State>>,
+    /// Held while a small chunk probes its nodes.
+    pub(crate) probing: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
@@ -40,6 +46,7 @@ struct State {
     /// Number of chunks that each node is receiving or forwarding for this client.
     turns: BTreeMap<String, u32>,
     clock: LineClock,
+    crowd: Crowd,
     /// The highest recent rate in bytes per second. A lower one may be that of a node.
     rate: Option<(f64, Instant)>,
     /// Number of consecutive failures to forward, with the time of the last one.
@@ -89,16 +96,25 @@ impl State {
     fn is_faster_than(&self, rate: f64) -> bool {
         self.rate.is_some_and(|(own, _)| own > rate)
     }
+
+    fn record_rate(&mut self, rate: f64) {
+        if !self.is_faster_than(rate) {
+            self.rate = Some((rate, Instant::now()));
+        }
+    }
 }
 
 impl Uplink {
     /// Returns true if a chunk of this size should be forwarded, provided that a node is fit for it.
     pub(crate) fn wants_forwarding(&self, size: u64) -> bool {
-        if self.mode != Forwarding::Auto || size < LARGE_CHUNK {
+        if self.mode != Forwarding::Auto || size < MIN_FORWARDED {
             return self.mode == Forwarding::Always;
         }
         let mut state = self.state.lock();
         state.forget_old();
+        if size < LARGE_CHUNK && !state.crowd.is_queued() {
+            return false;
+        }
         !state.is_faster_than(FAST_UPLINK) && state.failures.is_none_or(|(count, _)| count < MAX_FAILURES)
     }
 
@@ -162,25 +178,63 @@ impl Uplink {
 
     /// Notes that a large upload begins to use the line.
     pub(crate) fn begin_upload(&self) -> LineUse<'_> {
-        let clock = &mut self.state.lock().clock;
-        let began = clock.read();
-        clock.uploads += 1;
-        LineUse { uplink: self, began }
+        let mut state = self.state.lock();
+        let began = state.clock.read();
+        state.clock.uploads += 1;
+        LineUse {
+            uplink: self,
+            began,
+            small_bytes_before: state.crowd.total_bytes,
+        }
     }
 
-    /// Returns the time that the line needs for these bytes; `None` if that is unknown.
-    pub(crate) fn time_for(&self, bytes: u64) -> Option<Duration> {
-        self.state.lock().rate.map(|(rate, _)| time_at(rate, bytes))
+    /// Notes that a small upload begins to use the line. It spends much of its time on round trips, so it has no share of the clock.
+    pub(crate) fn begin_small_upload(&self) -> SmallUpload<'_> {
+        self.state.lock().crowd.begin();
+        SmallUpload {
+            uplink: self,
+            began: Instant::now(),
+        }
     }
 }
 
-/// A running upload.
+/// A running upload of a small chunk.
+pub(crate) struct SmallUpload<'u> {
+    uplink: &'u Uplink,
+    began: Instant,
+}
+
+impl SmallUpload<'_> {
+    /// Records that these bytes have arrived.
+    pub(crate) fn finish(self, bytes: u64) {
+        let mut state = self.uplink.state.lock();
+        if let Some(rate) = state.crowd.record(bytes, self.began.elapsed()) {
+            state.record_rate(rate);
+        }
+    }
+}
+
+impl Drop for SmallUpload<'_> {
+    fn drop(&mut self) {
+        self.uplink.state.lock().crowd.end();
+    }
+}
+
+/// A running upload of a large chunk.
 pub(crate) struct LineUse<'u> {
     uplink: &'u Uplink,
     began: Duration,
+    small_bytes_before: u64,
 }
 
 impl LineUse<'_> {
+    /// Returns the time that the line needs for these bytes and the small uploads so far; `None` if that is unknown.
+    pub(crate) fn time_for(&self, bytes: u64) -> Option<Duration> {
+        let state = self.uplink.state.lock();
+        let small_bytes = state.crowd.total_bytes - self.small_bytes_before;
+        state.rate.map(|(rate, _)| time_at(rate, bytes + small_bytes))
+    }
+
     /// Returns the time that it would have taken so far with the line to itself.
     pub(crate) fn time(&self) -> Duration {
         self.uplink.state.lock().clock.read() - self.began
@@ -190,10 +244,7 @@ impl LineUse<'_> {
     pub(crate) fn finish(self, bytes: u64) -> Duration {
         let time = self.time().max(Duration::from_micros(1));
         let rate = bytes as f64 / time.as_secs_f64();
-        let mut state = self.uplink.state.lock();
-        if bytes >= LARGE_CHUNK && !state.is_faster_than(rate) {
-            state.rate = Some((rate, Instant::now()));
-        }
+        self.uplink.state.lock().record_rate(rate);
         time
     }
 }
@@ -297,6 +348,26 @@ mod tests {
         upload(&uplink, MB, 1_000).await;
         assert!(limited.is_limited());
         assert!(uplink.choose(&["limited", "old"]).is_none());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn small_chunks_are_forwarded_only_while_they_queue_for_a_slow_line() {
+        // The size of 40 uploads, the time that they take together, and the result.
+        for (size, millis, expected) in [(20_000, 600, true), (20_000, 100, false), (200_000, 100, false)] {
+            let uplink = Uplink::default();
+            let running = uplink.begin_small_upload();
+            for _ in 0..10 {
+                let uploads = [(); 40].map(|()| uplink.begin_small_upload());
+                sleep(Duration::from_millis(millis)).await;
+                for upload in uploads {
+                    upload.finish(size);
+                }
+            }
+            assert_eq!(uplink.wants_forwarding(size), expected, "{size} in {millis}");
+            assert!(!uplink.wants_forwarding(1_000));
+            drop(running);
+            assert!(!uplink.wants_forwarding(size));
+        }
     }
 
     #[tokio::test(start_paused = true)]
