@@ -98,3 +98,22 @@ def test_upgrade_keeps_registered_nodes_admitted(internet):
     assert stranger.request("GET", f"http://{rented.ip}:9000/metrics")[0] == 403
     # A short id can be guessed.
     assert stranger.request("POST", f"http://{server.ip}:8090/api/v1/nodes/store-1/heartbeat", "{}")[0] == 403
+
+
+def test_port_for_replicas_admits_only_replicas(internet):
+    one, two, stranger = (Server(internet, name) for name in ("one", "two", "stranger"))
+    names = {host: internet.register_name(name, [host.ip]) for host, name in ((one, "one"), (two, "two"))}
+    cluster = {"CLUSTER_REPLICAS": "2", "CLUSTER_PEERS": ",".join(f"{name}:8092" for name in names.values())}
+
+    def start(host, name):
+        env = {**FAST, **cluster, "REPLICA_NAME": name, "PEER_ADVERTISE": f"{host.ip}:8092"}
+        return host.start("coordinator", [BINARIES / "coordinator"], env, cwd=host.directory)
+
+    replicas = [start(one, "one"), start(two, "two")]
+    for replica in replicas:
+        replica.wait_for_log("Coordinator ready")
+    start(stranger, "stranger")
+    for replica in replicas:
+        replica.wait_for_log("Refused a public address at the port for replicas")
+    members = json.loads(one.request("GET", "http://127.0.0.1:8090/api/v1/cluster")[1])["members"]
+    assert sorted(member["name"] for member in members) == ["one", "two"]

@@ -10,6 +10,7 @@ mod gate;
 mod lapse;
 mod operations;
 mod outsiders;
+mod peers;
 mod provider;
 mod signatures;
 #[cfg(test)]
@@ -21,5 +22,6 @@ pub use forwarded::TrustedProxies;
 pub use gate::{Admitted, AuthMode, CheckedToken, Denied, Gate, RequestToken, UncheckedToken};
 pub(crate) use lapse::{Lapse, UntilLapse};
 pub use operations::{Operation, RESOURCES, rpc_name};
+pub use peers::PeerAdmission;
 pub use provider::{Provider, ProviderError, ProviderOptions};
 pub use zephyrfs_tls::{Permission, Role};

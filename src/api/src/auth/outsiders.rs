@@ -60,7 +60,7 @@ struct KnownNode {
 
 /// The addresses of each host name, and the time of its last lookup.
 #[derive(Default)]
-struct Names(HashMap<String, (Instant, Vec<IpAddr>)>);
+pub(super) struct Names(HashMap<String, (Instant, Vec<IpAddr>)>);
 
 impl Outsiders {
     pub(super) fn new(trusted: Networks) -> Self {
@@ -94,7 +94,8 @@ impl Outsiders {
         }
         match service.nodes.hosts(Some(clock::now() + LOOKUP_TIMEOUT)).await {
             Ok(nodes) => {
-                names.resolve(&nodes).await;
+                let hosts: Vec<_> = nodes.iter().flat_map(|node| node.hosts.clone()).collect();
+                names.resolve(&hosts, MAX_NAME_AGE).await;
                 self.known.lock().replace(nodes, &names);
             }
             Err(error) => tracing::debug!(%error, "Cannot read the addresses of the nodes"),
@@ -173,7 +174,7 @@ impl KnownNodes {
 }
 
 impl Names {
-    fn addresses_of(&self, host: &str) -> Vec<IpAddr> {
+    pub(super) fn addresses_of(&self, host: &str) -> Vec<IpAddr> {
         match host.parse::<IpAddr>() {
             Ok(address) => vec![address.to_canonical()],
             Err(_) => self
@@ -184,15 +185,15 @@ impl Names {
         }
     }
 
-    /// Looks up the names that are due. A name keeps its addresses while DNS fails.
-    async fn resolve(&mut self, nodes: &[NodeHosts]) {
-        let hosts = nodes.iter().flat_map(|node| node.hosts.iter().cloned());
-        let mut due: BTreeSet<String> = hosts.filter(|host| host.parse::<IpAddr>().is_err()).collect();
+    /// Looks up the names that are older than `max_age`. A name keeps its addresses while DNS fails.
+    pub(super) async fn resolve(&mut self, hosts: &[String], max_age: Duration) {
+        let mut due: BTreeSet<String> = hosts.iter().cloned().collect();
+        due.retain(|host| host.parse::<IpAddr>().is_err());
         self.0.retain(|name, _| due.contains(name));
         due.retain(|name| {
             self.0
                 .get(name)
-                .is_none_or(|(at, _)| clock::since(*at) >= MAX_NAME_AGE)
+                .is_none_or(|(at, _)| clock::since(*at) >= max_age)
         });
 
         let known = Mutex::new(&mut self.0);
@@ -210,12 +211,14 @@ impl Names {
                         let addresses = found.map(|address| address.ip().to_canonical()).collect();
                         known.lock().insert(name, (clock::now(), addresses));
                     }
-                    Err(error) => tracing::debug!(%error, name, "Cannot resolve the name of a node"),
+                    Err(error) => {
+                        tracing::debug!(%error, name, "Cannot resolve the name of a node or replica")
+                    }
                 }
             }
         });
         if timeout(LOOKUP_TIMEOUT, lookups).await.is_err() {
-            tracing::debug!("Some names of nodes were not resolved in time");
+            tracing::debug!("Some names of nodes or replicas were not resolved in time");
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::middleware::from_fn_with_state;
+use futures::StreamExt as _;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use zephyrfs_api::BodyMemory;
@@ -118,9 +119,15 @@ impl<'c> Parts<'c> {
         let max_connections = self.connections.peers;
         let stop = self.tasks.peers.stop_token().cancelled_owned();
         let up = self.lifecycle.listener_up("peers");
+        let admission = settings::peer_admission(self.config);
+        let engine = opened.engine();
         self.tasks.peers.spawn(async move {
             let _up = up;
             let peers = incoming("peers", listener, acceptor, max_connections, PEER_PREFACE_TIMEOUT);
+            let peers = match admission {
+                Some(admission) => admission.filter(peers, engine).boxed(),
+                None => peers.boxed(),
+            };
             if let Err(error) = serve_peers(peers, service, stop).await {
                 tracing::error!(%error, "The server for other replicas failed");
             }

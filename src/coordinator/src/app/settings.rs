@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zephyrfs_api::BodyMemory;
-use zephyrfs_api::auth::{AuthMode, Gate, Provider, ProviderOptions, TrustedProxies};
+use zephyrfs_api::auth::{AuthMode, Gate, PeerAdmission, Provider, ProviderOptions, TrustedProxies};
 use zephyrfs_api::metrics::{AccessMetrics, DatabaseMetrics, Metrics, WriteStages};
 use zephyrfs_api::{grpc, rest};
 use zephyrfs_client::read_key;
@@ -228,10 +228,21 @@ pub(super) fn gate(config: &Config, metrics: AccessMetrics) -> Result<Gate, AppE
     };
     let gate = Gate::new(mode, proxies, Some(metrics), provider);
     if !gate.is_enforced() {
-        // The list was validated with the configuration.
-        gate.refuse_outsiders(Networks::parse(&auth.trusted_networks).unwrap_or_default());
+        gate.refuse_outsiders(trusted_networks(config));
     }
     Ok(gate)
+}
+
+fn trusted_networks(config: &Config) -> Networks {
+    // The list was validated with the configuration.
+    Networks::parse(&config.auth.trusted_networks).unwrap_or_default()
+}
+
+/// Returns the check of addresses at the port for replicas; `None` if every caller there needs a certificate.
+pub(super) fn peer_admission(config: &Config) -> Option<PeerAdmission> {
+    let peers = config.cluster.peers.iter().map(ToString::to_string).collect();
+    let accepts_plain = config.tls.mode != config::TlsMode::Required;
+    accepts_plain.then(|| PeerAdmission::new(trusted_networks(config), peers))
 }
 
 /// Returns the addresses at which everybody may change data.

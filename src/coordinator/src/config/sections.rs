@@ -343,7 +343,7 @@ section! {
     pub(crate) struct Auth("auth") {
         /// client authorization: `off`, `log` (all requests are allowed, missing permissions are logged) or `enforce`
         mode: AuthMode = default("off", AUTH_MODES).env("AUTH_MODE"),
-        /// public IP addresses and networks that may call without credentials unless `auth.mode` is `enforce`, besides private ones and those of registered nodes; `*` allows all
+        /// public IP addresses and networks that may call without credentials unless `auth.mode` is `enforce`, besides private ones and those of registered nodes, and that may use the port for replicas without TLS; `*` allows all
         trusted_networks: Vec<String> = optional(Kind::Networks).env("AUTH_TRUSTED_NETWORKS"),
         /// has no effect; storage nodes always need tickets
         legacy_node_access: bool = default("false", Kind::Boolean).env("AUTH_LEGACY_NODE_ACCESS"),
