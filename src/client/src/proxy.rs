@@ -2,7 +2,6 @@
 //!
 //! Internal: this serves `gateway`, and any release may change it.
 
-use std::net::IpAddr;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -98,12 +97,12 @@ impl Proxy {
         self.replicas.client().probe(timeout).await
     }
 
-    /// Acts with a token. Coordinators that trust this host as a proxy log the address.
-    pub fn caller(&self, token: Option<Token>, address: Option<IpAddr>) -> Caller {
+    /// Acts with a token. `forwarded_for` lists the caller's addresses, as the header `X-Forwarded-For` does.
+    pub fn caller(&self, token: Option<Token>, forwarded_for: Option<String>) -> Caller {
         let has_token = token.is_some();
         let mut headers = HeaderMap::from_iter(token.map(|token| (AUTHORIZATION, token.header())));
-        if let Some(Ok(address)) = address.map(|address| address.to_canonical().to_string().try_into()) {
-            headers.insert("x-forwarded-for", address);
+        if let Some(Ok(addresses)) = forwarded_for.map(TryInto::try_into) {
+            headers.insert("x-forwarded-for", addresses);
         }
         let files = Files {
             proxied: Some(Proxied {

@@ -16,6 +16,7 @@ use zephyrfs_tls::ClientInfo;
 use crate::args::Args;
 use crate::failure::{Code, Result};
 use crate::files::{Budgets, CallerFiles, LargeFiles};
+use crate::forwarded::forwarded_for;
 use crate::probes::Metrics;
 use crate::s3::S3Hosts;
 use crate::secrets::Secrets;
@@ -138,8 +139,9 @@ impl Gateway {
             .extensions
             .get::<ClientInfo>()
             .and_then(|client| client.address);
+        let addresses = address.map(|address| forwarded_for(address.ip(), &request.headers));
         Ok(CallerFiles {
-            caller: self.proxy.caller(token, address.map(|address| address.ip())),
+            caller: self.proxy.caller(token, addresses),
             gateway: Arc::clone(self),
             wants_content: request.method == Method::GET,
             public_turn: None,

@@ -7,6 +7,7 @@
 mod args;
 mod failure;
 mod files;
+mod forwarded;
 mod gateway;
 mod probes;
 mod relay;
