@@ -50,10 +50,15 @@ impl EarlierName {
     /// Returns true if a version under this name belongs in a list of the new name. That which the rename has left does not,
     /// because the file went on with its content.
     pub(super) fn includes(&self, version: &FileId, row: &FileRow) -> bool {
-        version.deleted_at().is_some_and(|end| {
-            let is_left_by_rename = row.provenance.fate == Fate::Moved && self.first_move <= end;
-            (self.since..=self.last_move).contains(&end) && !is_left_by_rename
-        })
+        let is_during_rename = version.deleted_at().is_some_and(|end| self.first_move <= end);
+        let is_left_by_rename = row.provenance.fate == Fate::Moved && is_during_rename;
+        self.spans(version) && !is_left_by_rename
+    }
+
+    /// Returns true if a version under this name ended while the file had the name.
+    pub(super) fn spans(&self, version: &FileId) -> bool {
+        let end = version.deleted_at();
+        end.is_some_and(|end| (self.since..=self.last_move).contains(&end))
     }
 }
 

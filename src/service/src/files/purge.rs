@@ -10,6 +10,7 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 
 use super::Files;
+use super::earlier_names::NameSearch;
 use super::stages::batches;
 use crate::base::validate::id;
 use crate::base::{
@@ -81,14 +82,34 @@ impl Files {
             ..PurgedVersions::default()
         };
         let mut purged = At { index, value };
-        let prefix = file.staged_prefix();
         let mut has_history = false;
-        let mut scan = self
-            .base
-            .scan_files((Stage::Deleted, &prefix), local_at(index), context.deadline);
-        while let Some(page) = scan.next_page().await? {
-            has_history |= !page.is_empty();
-            self.purge_page(page, dry_run, &mut purged, context).await?;
+        // Versions stay readable under the file's present name, although they are stored under the one that it had.
+        let mut earlier_names = Vec::new();
+        if !file.as_str().ends_with('/') {
+            let mut search = NameSearch::new(self, context);
+            earlier_names = Box::pin(search.earlier_names(file.as_str())).await?;
+        }
+        let mut names = vec![file.as_str()];
+        for earlier in &earlier_names {
+            if !names.contains(&earlier.name.as_str()) {
+                names.push(&earlier.name);
+            }
+        }
+        // The oldest name comes first, so that an interrupted purge still finds the way to it.
+        for name in names.into_iter().rev() {
+            let prefix = FileId::from(name).staged_prefix();
+            let below = (Stage::Deleted, prefix.as_str());
+            let mut scan = self.base.scan_files(below, local_at(index), context.deadline);
+            while let Some(mut page) = scan.next_page().await? {
+                if name != file.as_str() {
+                    page.retain(|(version, _)| {
+                        let mut all = earlier_names.iter();
+                        all.any(|earlier| earlier.name == name && earlier.spans(version))
+                    });
+                }
+                has_history |= !page.is_empty();
+                self.purge_page(page, dry_run, &mut purged, context).await?;
+            }
         }
         if !has_history {
             let rejection = Rejection::missing(&file.after_versions());

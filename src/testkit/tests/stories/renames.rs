@@ -183,3 +183,27 @@ fn deleted_file_is_not_hidden_by_one_that_passed_through_its_name() {
         assert_eq!(content(&files, "", None).await, "d/draft=2 d/report=1");
     });
 }
+
+#[test]
+fn purge_reaches_the_versions_under_earlier_names_and_spares_other_files() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        put(&files, "d/scan", 9).await;
+        files.delete("d/scan").await.unwrap();
+        mark().await;
+        put(&files, "d/scan", 1).await;
+        put(&files, "d/scan", 2).await;
+        rename(&files, "d/scan", "d/secret").await;
+        mark().await;
+        put(&files, "d/scan", 8).await;
+        put(&files, "d/scan", 7).await;
+        files.delete("d/secret").await.unwrap();
+
+        let request = json!({"file_id": "d/secret"});
+        let purged = scene.post(&["deleted-files", "purge"], request).await;
+        assert_eq!(purged["versions"], 3);
+        assert!(versions(&scene, "d/secret").await.is_empty());
+        let left = versions(&scene, "d/scan").await;
+        assert_eq!(Vec::from_iter(left.into_iter().map(|(size, _)| size)), [9, 8]);
+    });
+}
