@@ -60,7 +60,7 @@ struct Chunk {
 /// The converted rows, and what could not be converted.
 pub(super) struct Converted {
     pub(super) rows: Vec<Row>,
-    /// One line for each value that was left out.
+    /// One line for each value that was left out, and one for all chunks without a file.
     pub(super) problems: Vec<String>,
 }
 
@@ -115,11 +115,24 @@ pub(super) fn convert(values: &[PreviousValue], now: Timestamp) -> Converted {
             converter.report(value, &problem);
         }
     }
+    let mut without_file = 0_u64;
     // The chunks have the latest locations.
     for value in values.iter().filter(|value| value.bucket == "chunks") {
-        if let Some(chunk) = converter.read::<Chunk>(value) {
+        let Some(chunk) = converter.read::<Chunk>(value) else {
+            continue;
+        };
+        if converter
+            .chunks
+            .contains_key(&ChunkId::from(chunk.chunk_id.as_str()))
+        {
             converter.add_locations(&chunk);
+        } else {
+            without_file += 1;
         }
+    }
+    if without_file > 0 {
+        let problem = format!("chunks without a file: {without_file}; their copies stay on the nodes");
+        converter.problems.push(problem);
     }
     converter.finish()
 }
@@ -365,7 +378,8 @@ mod tests {
                 "sharer a f2 0"
             ]
         );
-        assert_eq!(converted.problems.len(), 2, "{:?}", converted.problems);
+        assert_eq!(converted.problems.len(), 3, "{:?}", converted.problems);
+        assert!(converted.problems[2].starts_with("chunks without a file: 1;"));
         assert!(converted.problems[0].starts_with("files/f3: another file has chunk a"));
         assert_eq!(converted.summary().unwrap().rows, 9);
     }
