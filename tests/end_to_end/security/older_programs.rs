@@ -61,6 +61,38 @@ async fn file_on_a_node_without_tickets_is_not_healthy() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
+async fn released_token_is_named_if_it_covers_a_neighbour() {
+    let mut coordinator = TestNode::start_program(&current_release().binary("coordinator"), &[]).await;
+    let create_token = async |coordinator: &TestNode, name: &str, prefix: &str| {
+        let token = json!({"name": name, "role": "client", "prefixes": [prefix]});
+        let created = coordinator.rest().post("/api/v1/tokens", &token).await;
+        assert!(created.body["token"].is_string(), "{}", created.body);
+    };
+    for (name, prefix) in [("wide", "ana"), ("folder", "ana/"), ("alone", "ben")] {
+        create_token(&coordinator, name, prefix).await;
+    }
+    for id in ["ana/diary", "anabel/diary", "ben/diary"] {
+        let file = json!({"file_id": id, "file_name": id, "file_size": 0, "file_hash": "h", "chunks": []});
+        let registered = coordinator.rest().post("/api/v1/files/register", &file).await;
+        assert_eq!(registered.status, 201, "{}", registered.body);
+    }
+
+    coordinator.replace_program(&binary("coordinator"), &[]).await;
+    let problem = until("the status names the token", async || {
+        let status = coordinator.rest().get("/api/v1/repair").await.body;
+        let mut problems = status["problems"].as_array()?.iter();
+        problems
+            .find(|problem| problem["kind"] == "wide_prefixes")
+            .cloned()
+    })
+    .await;
+    assert_eq!(problem["count"], 1, "{problem}");
+    assert!(problem.to_string().contains("of wide for ana*"), "{problem}");
+    coordinator.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test upgrade"]
 async fn node_without_tickets_keeps_the_rollback_possible() {
     let release = current_release();
     let authority = TestAuthority::new();
