@@ -2557,6 +2557,11 @@ pub struct NewUpload {
     #[prost(string, tag = "11")]
     #[serde(default)]
     pub nonce: ::prost::alloc::string::String,
+    /// Store plain content even in a folder whose files are all encrypted.
+    #[prost(bool, tag = "12")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
+    pub allow_unencrypted: bool,
 }
 /// A chunk of an upload.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3040,7 +3045,7 @@ pub struct ComposeFileRequest {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[serde(default)]
     pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Move a file even if that makes it public, or its new policy protects it less.
+    /// Copy or move a file even if that makes it public, and move it even if its new policy protects it less.
     #[prost(bool, tag = "20")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]

@@ -129,6 +129,8 @@ def test_encrypted_files_need_their_own_consent(network, key, s3, bucket):
     network.run("coordinator", "key", "create", "content.key")
     encrypting = network.add_gateway("--encryption-key=content.key", "--allow-unencrypted")
     s3_client(encrypting, key).put_object(Bucket=bucket, Key="a", Body=b"secret")
+    with refused("InvalidObjectState"):
+        s3.put_object(Bucket=bucket, Key="plain", Body=b"text")
     publish(network, f"{bucket}/")
     assert statuses(encrypting, f"{bucket}/a") == [403, 401]
     s3.put_object(Bucket=bucket, Key="plain")
@@ -139,6 +141,26 @@ def test_encrypted_files_need_their_own_consent(network, key, s3, bucket):
     assert statuses(encrypting, f"{bucket}/copy") == [403, 401]
     publish(network, f"{bucket}/", "including-encrypted")
     assert requests.get(f"{encrypting.s3}/{bucket}/a").content == b"secret"
+
+
+def test_copy_of_a_private_object_becomes_public_only_with_the_acl(network, gateway, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="private", Body=b"secret")
+    publish(network, f"{bucket}/site/")
+    target = {"Bucket": bucket, "Key": "site/a"}
+    copy = {**target, "CopySource": f"{bucket}/private"}
+    for options in ({}, {"ChecksumAlgorithm": "SHA256"}):
+        with refused("AccessDenied"):
+            s3.copy_object(**copy, **options)
+    with refused("AccessDenied"):
+        s3.upload_part_copy(**copy, UploadId=s3.create_multipart_upload(**target)["UploadId"], PartNumber=1)
+    assert statuses(gateway, f"{bucket}/site/a") == [404, 404]
+
+    s3.copy_object(**copy, ACL="public-read")
+    s3.copy_object(Bucket=bucket, Key="site/b", CopySource=f"{bucket}/site/a")
+    upload = s3.create_multipart_upload(**target, ACL="public-read")["UploadId"]
+    etag = s3.upload_part_copy(**copy, UploadId=upload, PartNumber=1)["CopyPartResult"]["ETag"]
+    s3.complete_multipart_upload(**target, UploadId=upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+    assert requests.get(f"{gateway.s3}/{bucket}/site/a").content == b"secret"
 
 
 def test_named_chunks_of_others_do_not_become_public(network, gateway, s3, bucket):

@@ -120,6 +120,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#,
         );
     }
+    builder = builder.field_attribute(
+        ".zephyrfs.coordinator.NewUpload.allow_unencrypted",
+        r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#,
+    );
     for message in ["ComposeFileRequest", "UploadCommit"] {
         builder = builder.field_attribute(
             format!(".zephyrfs.coordinator.{message}.vouchers"),

@@ -105,6 +105,11 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
         ServiceError::NoSuchMember { .. } => {
             domain_error(Code::NotFound, StatusCode::NOT_FOUND, "member not found")
         }
+        ServiceError::FolderEncrypted { .. } => domain_error(
+            Code::FailedPrecondition,
+            StatusCode::CONFLICT,
+            "encryption required",
+        ),
         ServiceError::ClusterRefused { .. } => {
             domain_error(Code::FailedPrecondition, StatusCode::CONFLICT, "refused")
         }

@@ -30,6 +30,17 @@ pub fn loss(view: &View, replication_factor: u32, old: &FileId, new: &FileId) ->
     }
 }
 
+/// Returns true if everybody could read the copy of a file that is not public itself. `source` may be a version.
+///
+/// The other settings do not matter for a copy: it stays encrypted, and its source keeps its own protection. The view needs the
+/// source, and the policies of both ids.
+pub fn publishes(view: &View, source: &FileId, target: &FileId) -> bool {
+    view.files.get(source).is_some_and(|row| {
+        let is_public = |file| view.policies.publicity(file).covers(row);
+        is_public(target) && !is_public(source)
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::{NEVER, loss};

@@ -43,7 +43,7 @@ pub(crate) struct Args {
         value_delimiter = ','
     )]
     pub(crate) encryption_key: Vec<PathBuf>,
-    /// With --encryption-key, also serve plain files. Without one, let them replace encrypted files
+    /// With --encryption-key, also serve plain files. Without one, let them replace or join encrypted files
     #[arg(long, env = "GATEWAY_ALLOW_UNENCRYPTED")]
     pub(crate) allow_unencrypted: bool,
     /// Zone of this machine; chunks are read from the nearest working node

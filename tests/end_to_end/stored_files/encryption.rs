@@ -82,7 +82,7 @@ async fn encrypted_folder_is_mirrored_moved_and_given_a_new_key() {
 
     assert_eq!(
         network
-            .ask("file put @d/frame --to d/ --encryption-key @new")
+            .ask("file put @d/frame --to d/ --encryption-key @new --encryption-key @old")
             .await["replaced"],
         1
     );

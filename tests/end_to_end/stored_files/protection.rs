@@ -178,9 +178,22 @@ async fn mirror_without_its_key_keeps_the_encrypted_files() {
     network
         .assert_silent("file put @d --delete --encryption-key @key")
         .await;
+    for paths in ["@d --delete", "@sub/f --to d/", "- --id d/piped"] {
+        let command = format!("file put {paths} --encryption-key @other");
+        network
+            .assert_says(&command, 2, &["d/monday was stored with the key"])
+            .await;
+    }
     let with_other_key = "file put @d --delete --dry-run --encryption-key @other";
     network
-        .assert_says(with_other_key, 0, &["d/monday was stored with the key"])
+        .assert_says(
+            &format!("{with_other_key} --allow-other-key"),
+            0,
+            &["d/monday was stored with the key"],
+        )
+        .await;
+    network
+        .assert_silent(&format!("{with_other_key} --encryption-key @key"))
         .await;
 
     fs::rename(network.path("d/monday"), network.path("d/tuesday")).unwrap();
@@ -463,6 +476,61 @@ async fn coordinator_refuses_a_move_into_a_public_folder_unless_it_is_allowed() 
     request["allow_weaker_policy"] = json!(true);
     network.rest().post("/api/v1/compositions", &request).await;
     assert_eq!(network.ids().await, ["site/diary"]);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_that_would_be_public_is_refused_unless_it_is_allowed() {
+    let network = StorageNetwork::start(2).await;
+    network.create_key("key").await;
+    network.create_all(&["diary"]);
+    network.ask("file put @diary --id diary").await;
+    network
+        .ask("file put @diary --id secret --encryption-key @key")
+        .await;
+    network.ask("policy set site --public on").await;
+    for command in ["file copy diary site/ --dry-run", "file copy diary site/"] {
+        network.assert_says(command, 2, &["would be public"]).await;
+    }
+    assert_eq!(network.ids().await, ["diary", "secret"]);
+    network.ask("file copy diary site/ --allow-weaker-policy").await;
+    // Neither of these shows anything new to strangers.
+    network.ask("file copy site/diary site/again").await;
+    network.ask("file copy secret site/").await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_without_a_key_adds_no_plain_file_to_an_encrypted_folder() {
+    let network = StorageNetwork::start(2).await;
+    network.create_key("key").await;
+    network.create_all(&["plain"]);
+    fs::create_dir(network.path("vault")).unwrap();
+    for number in 0..300 {
+        network.create(&format!("vault/{number}"), 10);
+    }
+    network.ask("file put @plain --id mixed/z").await;
+    network
+        .ask("file put @vault --to mixed/ --encryption-key @key")
+        .await;
+    let mut gateway = TestGateway::start(&binary("gateway"), network.rest().base(), &[]).await;
+    let status_of = async |id: &str, size: usize| {
+        let request = network.http().put(format!("{}/files/{id}", gateway.http()));
+        request.body(random(size)).send().await.unwrap().status()
+    };
+
+    for (id, size) in [("mixed/vault/small", 10), ("mixed/vault/new/large", 5 << 20)] {
+        assert_eq!(status_of(id, size).await, 403, "{id}");
+    }
+    for id in ["mixed/beside", "mixed/new/a", "top"] {
+        assert!(status_of(id, 10).await.is_success(), "{id}");
+    }
+    network.ask("policy set mixed/vault/ --encryption optional").await;
+    assert!(status_of("mixed/vault/small", 10).await.is_success());
+    // Clients would retry for ever after a 503.
+    network.ask("policy set strict/ --encryption required").await;
+    assert_eq!(status_of("strict/a", 10).await, 403);
+    gateway.stop().await;
     network.end().await;
 }
 

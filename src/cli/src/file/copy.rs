@@ -27,7 +27,7 @@ pub(crate) struct CopyArgs {
     /// First give the target the policies of the source, including the protection that it inherits; for operators
     #[arg(long)]
     with_policies: bool,
-    /// Move files even if that makes them public, or the target's policies protect them less
+    /// Continue even if files become public, or if the target's policies protect moved files less
     #[arg(long)]
     allow_weaker_policy: bool,
     /// Change nothing, and show what would happen

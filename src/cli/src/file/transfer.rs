@@ -64,6 +64,9 @@ pub(crate) struct PutArgs {
     /// Without a key, also replace encrypted files, or store plain ones beside them
     #[arg(long)]
     allow_unencrypted: bool,
+    /// Store files even among some that need a key which this command lacks
+    #[arg(long)]
+    allow_other_key: bool,
     /// Media type to store with each file, such as image/png
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
@@ -142,6 +145,7 @@ impl PutArgs {
         options.mirror = self.delete;
         options.dry_run = self.dry_run;
         options.keep_encrypted = !self.allow_unencrypted;
+        options.allow_other_key = self.allow_other_key;
         options.max_delete = self.max_delete;
         options.allow_empty = self.allow_empty;
         options.verify = self.verify;
@@ -276,7 +280,8 @@ async fn put_input(
     let store = async |files: Files| -> Result<Report, CliError> {
         let files = files
             .with_forwarding(args.forwarding)
-            .with_rate_limit(args.limit_rate);
+            .with_rate_limit(args.limit_rate)
+            .with_unencrypted(args.allow_unencrypted);
         let Some(id) = args.target() else {
             let local = spool(input).await?;
             return Ok(files.store(local, &options).await?);
@@ -314,6 +319,7 @@ async fn put_paths(
     options.refuse_name_of_folder = args.id.as_ref().is_some_and(|id| !id.ends_with('/'));
     let store = async |files: Files| {
         let files = files
+            .with_unencrypted(args.allow_unencrypted)
             .with_confirmation(confirm_deletion)
             .with_forwarding(args.forwarding)
             .with_rate_limit(args.limit_rate);

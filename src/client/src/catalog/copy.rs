@@ -29,7 +29,7 @@ pub struct CopyOptions {
     /// First give the target the source's policies, and the protection that it inherits. This needs an operator. The source keeps
     /// its policies, because they govern its history.
     pub with_policies: bool,
-    /// Move files even if that makes them public, or their new policies protect them less.
+    /// Continue even if files become public, or if their new policies protect moved files less.
     pub allow_weaker_policy: bool,
 }
 
@@ -50,7 +50,8 @@ impl Files {
     /// Copies a file or a folder. `target` is its new id, or its new parent if only `target` ends with a slash. An empty
     /// target is the top folder. Each file appears atomically, and repeating the call completes a folder.
     ///
-    /// The files follow the policies of their new ids. The notices of the report name the settings that they lose.
+    /// The files follow the policies of their new ids. The notices of the report name the settings that they lose. A file that
+    /// would become public fails, unless the options permit that.
     ///
     /// # Errors
     /// `NotFound`, `Invalid`, `Refused` or the error of a request. The report has the failures of single files.

@@ -29,8 +29,10 @@ pub struct StoreOptions {
     /// [`Self::default_cache`].
     pub cache: Option<PathBuf>,
     /// Without a key, change nothing if an encrypted file would be replaced, or if plain files would join or succeed it.
-    /// With a key, report a notice if new files join some that have another one.
+    /// With a key, change nothing if files would join or replace some whose key the writer lacks.
     pub keep_encrypted: bool,
+    /// Report a notice about such another key instead.
+    pub allow_other_key: bool,
     /// Change nothing if a single file would get the name of a stored folder, even if its id is [literal](crate::LocalFiles::with_literal_id).
     pub refuse_name_of_folder: bool,
     /// Media type of the files.

@@ -101,7 +101,8 @@ impl Files {
         self
     }
 
-    /// Reads files without encryption even [with keys](Self::with_encryption).
+    /// Reads files without encryption even [with keys](Self::with_encryption). Without keys, stores files even in a folder whose
+    /// files are all encrypted.
     #[must_use]
     pub const fn with_unencrypted(mut self, is_allowed: bool) -> Self {
         self.keys.allows_plain = is_allowed;

@@ -407,6 +407,12 @@ impl Policies {
         is_required.then_some(prefix)
     }
 
+    /// Returns true if an operator has decided whether a file must be encrypted, either way.
+    pub fn decide_encryption(&self, file: &FileId) -> bool {
+        self.of(file)
+            .any(|(_, row)| row.settings.requires_encryption.is_some())
+    }
+
     /// Returns what the policies make public under an id. Uploads and earlier versions never are.
     pub fn publicity(&self, file: &FileId) -> Publicity {
         let mut policies = self.of(file).filter(|_| file.is_current());

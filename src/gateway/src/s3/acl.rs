@@ -8,6 +8,7 @@ use serde_json::json;
 use super::call::Call;
 use super::xml::{OWNER, Xml};
 use crate::failure::{Code, Failure, Result};
+use crate::files::Object;
 
 const EVERYBODY: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
 
@@ -58,15 +59,37 @@ fn stays_public() -> Failure {
 impl Call {
     /// Returns true if everybody could read a file under the id of this request.
     async fn is_public(&self, is_encrypted: bool) -> Result<bool> {
+        self.is_public_as(&self.id(), is_encrypted).await
+    }
+
+    async fn is_public_as(&self, id: &str, is_encrypted: bool) -> Result<bool> {
         let limits = self
             .files
-            .look_up(self.files.api().upload_limits(Some(&self.id())))
+            .look_up(self.files.api().upload_limits(Some(id)))
             .await?;
         Ok(if is_encrypted {
             limits.is_public_if_encrypted
         } else {
             limits.is_public
         })
+    }
+
+    /// Returns true if the request says that its object is meant to be public.
+    pub(super) fn wants_public(&self) -> Result<bool> {
+        Ok(self.canned_acl()? == Some(true))
+    }
+
+    /// Refuses a copy that would make a private object public. The coordinator does so too, but does not see the copies whose
+    /// content passes through the gateway.
+    pub(super) async fn check_exposure(&self, source: &Object, is_copy_encrypted: bool) -> Result<()> {
+        let id = &source.record.file_id;
+        if self.is_public(is_copy_encrypted).await? && !self.is_public_as(id, source.is_encrypted()).await? {
+            return Code::AccessDenied.fail(format!(
+                "{id} is private, but its copy would be public; if that is intended, send `x-amz-acl: public-read`, \
+                 as `aws s3 cp --acl public-read` does"
+            ));
+        }
+        Ok(())
     }
 
     /// Returns the public folders in the bucket.
@@ -152,7 +175,7 @@ impl Call {
     /// Like [`Self::check_canned_acl`], for a bucket that exists already. Some clients create theirs before each upload, and say
     /// `private` by default.
     pub(super) async fn check_repeated_acl(&self) -> Result<()> {
-        if self.canned_acl()? == Some(true) {
+        if self.wants_public()? {
             self.check_publicity(true, self.files.gateway.encrypts()).await?;
         }
         Ok(())
@@ -181,7 +204,7 @@ impl Call {
         let is_encrypted = self.is_target_encrypted().await?;
         let document: Option<AccessControlPolicy> = self.document(body, self.checksum()?).await?;
         let wants_public = match (document, self.header("x-amz-acl")) {
-            (None, Some(_)) => self.canned_acl()? == Some(true),
+            (None, Some(_)) => self.wants_public()?,
             (Some(AccessControlPolicy { list }), None) => {
                 let is_known = |grant: &Grant| grant.is_for_owner() || grant.is_public_read();
                 if !list.grants.iter().all(is_known) || !list.grants.iter().any(Grant::is_for_owner) {

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use zephyrfs_client::proxy::{Ending, MAX_BODY_FILE};
 
 use super::call::Call;
-use super::multipart::{CHECKSUM, CHECKSUM_TYPE, algorithm_of};
+use super::multipart::{CHECKSUM, CHECKSUM_TYPE, WANTS_PUBLIC, algorithm_of};
 use crate::failure::{Code, Result};
 use crate::files::multipart::{MAX_PARTS, MultipartUpload, PART_SIZES, StoredPart, joined_etag};
 use crate::files::{Algorithm, Digests, Object};
@@ -158,7 +158,7 @@ impl Call {
         let parts = upload.select(named).await?;
         let digests = self.digests_of(&session, &parts, etag)?;
         let mut metadata = session.record.metadata.clone();
-        metadata.retain(|name, _| name != CHECKSUM && name != CHECKSUM_TYPE);
+        metadata.retain(|name, _| ![CHECKSUM, CHECKSUM_TYPE, WANTS_PUBLIC].contains(&name.as_str()));
         let ending = Ending {
             condition: self.check_write().await?,
             content_type: session.record.content_type.clone(),

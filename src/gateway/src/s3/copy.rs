@@ -120,6 +120,10 @@ impl Call {
             source.is_encrypted()
         };
         self.check_canned_acl(is_encrypted).await?;
+        let wants_public = self.wants_public()?;
+        if !wants_public {
+            self.check_exposure(&source, is_encrypted).await?;
+        }
         let digests = if needs_content {
             let ending = Ending {
                 condition,
@@ -135,6 +139,7 @@ impl Call {
             let copy = ComposeFileRequest {
                 file_id: self.id(),
                 replaces: condition.into_field(),
+                allow_weaker_policy: wants_public,
                 ..composition(&source, described)
             };
             self.files.compose(&copy).await?;

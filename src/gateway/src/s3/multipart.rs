@@ -18,6 +18,9 @@ use crate::files::{Algorithm, Incoming, Object, ranges, set};
 pub(super) const CHECKSUM: &str = "s3.checksum";
 pub(super) const CHECKSUM_TYPE: &str = "s3.checksum-type";
 
+/// Name in the metadata of a session that was created with `x-amz-acl: public-read`.
+pub(super) const WANTS_PUBLIC: &str = "s3.public";
+
 pub(super) fn algorithm_of(session: &Object) -> Result<Option<Algorithm>> {
     session
         .record
@@ -73,6 +76,9 @@ impl Call {
         }
         self.require_bucket(&self.bucket).await?;
         self.check_canned_acl(self.files.gateway.encrypts()).await?;
+        if self.wants_public()? {
+            ending.metadata.insert(WANTS_PUBLIC.to_owned(), "true".to_owned());
+        }
         self.files.check_target(&self.id(), NameRules::S3).await?;
         let upload = MultipartUpload::new(self.files.clone(), self.id());
         upload.begin(ending, None).await?;
@@ -91,7 +97,7 @@ impl Call {
         let session = upload.resume().await?;
         let algorithm = algorithm_of(&session)?;
         let (size, content) = if is_copy {
-            self.copied_part(algorithm).await?
+            self.copied_part(&session, algorithm).await?
         } else {
             (
                 self.size(&body)?.unwrap_or(0),
@@ -119,8 +125,12 @@ impl Call {
     }
 
     /// The content passes through the gateway, because the part needs its MD5 hash.
-    async fn copied_part(&self, algorithm: Option<Algorithm>) -> Result<(u64, Incoming)> {
+    async fn copied_part(&self, session: &Object, algorithm: Option<Algorithm>) -> Result<(u64, Incoming)> {
         let source = self.source().await?;
+        if !session.record.metadata.contains_key(WANTS_PUBLIC) {
+            self.check_exposure(&source, self.files.gateway.encrypts())
+                .await?;
+        }
         let range = ranges::to_copy(&self.request.headers, source.digests.size)?;
         Ok((
             range.end - range.start,

@@ -72,7 +72,13 @@ pub(super) fn routes() -> RouteTable {
             call("/api/move", &["id", "to", "replace", "allow_weaker_policy"]),
             post(rename),
         )
-        .add(call("/api/copy", &["id", "version", "to", "replace"]), post(copy))
+        .add(
+            call(
+                "/api/copy",
+                &["id", "version", "to", "replace", "allow_weaker_policy"],
+            ),
+            post(copy),
+        )
         .add(call("/api/restore", &["id", "version"]), post(restore))
         .add(Route::new(Method::GET, "/api/account"), get(account))
         // Any parameter may be meant to limit the access that it grants.
@@ -271,6 +277,8 @@ struct Duplicate {
     to: String,
     #[serde(default)]
     replace: bool,
+    #[serde(default)]
+    allow_weaker_policy: bool,
 }
 
 /// Copies a file or one of its versions. Unlike a restore, this also works for a version that was restored before.
@@ -300,6 +308,7 @@ async fn copy(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -
             ..FileSource::default()
         }],
         replaces: condition.into_field(),
+        allow_weaker_policy: copy.allow_weaker_policy,
         ..ComposeFileRequest::default()
     };
     files.compose(&composition).await?;

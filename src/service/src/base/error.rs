@@ -103,6 +103,15 @@ pub enum ServiceError {
         /// Desired number of copies.
         wanted: usize,
     },
+    /// An upload is plain, but the files of its folder are all encrypted.
+    #[error(
+        "the files in {folder:?} are encrypted, but this one is not; give the command or the gateway its --encryption-key. To store \
+         plain files there, add --allow-unencrypted, or have an operator run `coordinator policy set FOLDER/ --encryption optional`"
+    )]
+    FolderEncrypted {
+        /// Prefix of the folder.
+        folder: String,
+    },
     /// The open multipart uploads below a quota would be larger than it.
     #[error(
         "open multipart uploads hold {held} below {prefix:?}, and together they may not exceed its quota of {quota}; complete or \
@@ -250,6 +259,7 @@ impl ServiceError {
             | Self::Forbidden { .. }
             | Self::NoReceipt { .. }
             | Self::NodesFull { .. }
+            | Self::FolderEncrypted { .. }
             | Self::TooManyOpenParts { .. }
             | Self::Invalid(_)
             | Self::TooLarge(_)

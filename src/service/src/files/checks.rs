@@ -10,7 +10,7 @@ use super::{FileListQuery, FileSummary, Files};
 use crate::base::{ListPage, PageQuery, RequestContext, ServiceError};
 
 /// Each folder above a file costs a read, so the checks of deeper ones fail.
-const MAX_DEPTH: usize = 32;
+pub(super) const MAX_DEPTH: usize = 32;
 
 impl Files {
     /// Returns the name of a check that a new file with this id does not pass. `context` has the caller's right to list files.
@@ -132,6 +132,6 @@ impl Files {
 }
 
 /// Returns the prefixes of the folders above an id, the outermost first.
-fn folders_above(id: &str) -> impl DoubleEndedIterator<Item = &str> {
+pub(super) fn folders_above(id: &str) -> impl DoubleEndedIterator<Item = &str> {
     id.match_indices('/').map(|(slash, _)| &id[..=slash])
 }

@@ -38,6 +38,10 @@ impl Files {
         let mut command = self.composition(request)?;
         let idempotency = self.base.idempotency(&context, || fingerprint_of(&command))?;
         let is_restore = command.is_restore();
+        let target_file = command.target.public();
+        // The file's own versions and uploads are no copies, even if they are stored under an earlier name.
+        let is_copied = |source: &Source| !command.removes_sources && source.file.public() != target_file;
+        let are_copied: Vec<bool> = command.sources.iter().map(is_copied).collect();
         for source in &mut command.sources {
             if source.file.stage() == Stage::Deleted {
                 source.file = Box::pin(self.stored_version(source.file.clone(), &context)).await?;
@@ -52,8 +56,11 @@ impl Files {
             .filter(|file| command.removes_sources && file.is_current() && *file != command.target)
             .collect();
         if !allows_weaker_policy {
-            self.check_protection(&moved, &command.target.public(), &context)
-                .await?;
+            self.check_protection(&moved, &target_file, &context).await?;
+            let sources = command.sources.iter().zip(are_copied);
+            let copied = sources.filter(|(_, is_copied)| *is_copied);
+            let copied: Vec<FileId> = copied.map(|(source, _)| source.file.clone()).collect();
+            Box::pin(self.check_exposure(&copied, &target_file, &context)).await?;
         }
         command.vouched = self.vouched_copies(&vouchers, &context).await?;
         if command.sources.len() > 1 {
@@ -115,6 +122,38 @@ impl Files {
                 let reason = format!(
                     "{source} was not moved, because as {target} it would {loss}; if that is intended, add \
                      --allow-weaker-policy, or allow_weaker_policy in a request"
+                );
+                return Err(ServiceError::ClusterRefused { reason });
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a copy that would make a file public.
+    async fn check_exposure(
+        &self,
+        copied: &[FileId],
+        target: &FileId,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        for group in copied.chunks(SOURCES_AT_ONCE) {
+            let reads = ReadSet {
+                files: group.to_vec(),
+                file_policies: group.iter().chain([target]).cloned().collect(),
+                ..ReadSet::default()
+            };
+            let reading = self
+                .base
+                .view("the policies", reads, Freshness::default(), context.deadline);
+            let view = reading.await?.value;
+            if let Some(source) = group
+                .iter()
+                .find(|source| protection::publishes(&view, source, target))
+            {
+                let reason = format!(
+                    "{} was not copied, because as {target} it would be public; if that is intended, add \
+                     --allow-weaker-policy, or allow_weaker_policy in a request",
+                    source.public()
                 );
                 return Err(ServiceError::ClusterRefused { reason });
             }

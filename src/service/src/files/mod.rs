@@ -5,6 +5,7 @@ mod catalogue;
 mod checks;
 mod compose;
 mod earlier_names;
+mod encrypted_folders;
 mod expiry;
 mod folders;
 mod history;

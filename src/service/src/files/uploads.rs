@@ -127,9 +127,13 @@ impl Files {
         let copies = validate::copies(self.base.settings().max_nodes_per_chunk, upload.copies)?;
         let metadata = validate::metadata(take(&mut upload.content_type), take(&mut upload.metadata))?;
         let nonce = take(&mut upload.nonce);
+        let allows_plain = upload.allow_unencrypted;
         let (mut file, attributes) = validate::upload(&self.base.limits, upload)?;
         let author = self.access.author_for(&[&file.id], |_| false, &context).await?;
         self.access.check_place((&file.id, file.size), &context).await?;
+        if !allows_plain {
+            Box::pin(self.check_forgotten_key(&file, &context)).await?;
+        }
         let proven = self.access.proven_chunks(&file.id, &context).await?;
         let upload_id = upload_id(
             &file,

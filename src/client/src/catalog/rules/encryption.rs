@@ -1,11 +1,12 @@
 //! A writer without a key does not replace an encrypted file, exchange it for plain ones, or add plain ones beside it, because the key
-//! was probably forgotten. A writer that has another key gets a notice, because that is also how a key is changed.
+//! was probably forgotten. A writer that has only other keys has probably named the wrong file: one who changes a key has both.
 
 use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_cipher::key_id_of;
 use zephyrfs_proto::coordinator::FileSummary;
 use zephyrfs_proto::rest::UploadChecks;
 
+use crate::put::options::StoreOptions;
 use crate::transfer::Transfer;
 
 /// Returns true if a writer without a key must leave this file alone.
@@ -59,8 +60,13 @@ impl Transfer {
         key_id_of(&file.file_hash).is_some_and(|needed| self.files.keys.with_id(needed).is_none())
     }
 
-    /// Returns the notice for a writer of new files beside one whose key it lacks. Refuses a writer without any key.
-    pub(crate) fn key_notice(&self, file: &FileSummary) -> Result<String, ClientError> {
+    /// Returns the notice for a writer of new files beside one whose key it lacks. Refuses it unless it has a key, and the options
+    /// allow another one.
+    pub(crate) fn key_notice(
+        &self,
+        file: &FileSummary,
+        options: &StoreOptions,
+    ) -> Result<String, ClientError> {
         let id = &file.file_id;
         let Some(key) = self.files.keys.for_writing() else {
             return Err(ClientError::Refused(format!(
@@ -68,17 +74,27 @@ impl Transfer {
                  --allow-unencrypted if that is intended"
             )));
         };
-        Ok(format!(
-            "this command encrypts with the key {}, but {id} was stored with the key {}; \
-             check --encryption-key, and see `coordinator key files`",
+        let difference = format!(
+            "this command encrypts with the key {}, but {id} was stored with the key {}",
             key.id(),
             key_id_of(&file.file_hash).unwrap_or_default()
-        ))
+        );
+        if options.allow_other_key {
+            return Ok(difference);
+        }
+        Err(ClientError::Refused(format!(
+            "{difference}, so nothing was stored; check --encryption-key. To change the key, name the new one and then the old \
+             one, or add --allow-other-key"
+        )))
     }
 
     /// Returns the [notice](Self::key_notice) for a new entry in a folder, judging by the folder's first files. If it has none
     /// yet, the nearest folder around it decides.
-    pub(crate) async fn key_notice_for(&self, mut prefix: &str) -> Result<Option<String>, ClientError> {
+    pub(crate) async fn key_notice_for(
+        &self,
+        mut prefix: &str,
+        options: &StoreOptions,
+    ) -> Result<Option<String>, ClientError> {
         let sample = loop {
             let sample = match self
                 .api
@@ -101,7 +117,7 @@ impl Transfer {
         let is_direct = |file: &FileSummary| folder_of(&file.file_id) == Some(prefix);
         let mut telling = sample.iter().filter(|file| is_all_encrypted || is_direct(file));
         let foreign = telling.find(|file| self.lacks_key_of(file));
-        foreign.map(|file| self.key_notice(file)).transpose()
+        foreign.map(|file| self.key_notice(file, options)).transpose()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The rules that clients apply before they write. The coordinator enforces only the last of them.
+//! The rules that clients apply before they write. The coordinator enforces only the last three.
 //!
 //! | rule | command line and [`Files`](crate::Files) | browser | S3 |
 //! | --- | --- | --- | --- |
@@ -10,7 +10,10 @@
 //! | a move replaces the entry of a folder | always | if the entry has no content | has no moves |
 //! | plain content replaces an encrypted file | with `--allow-unencrypted` | the same | the same |
 //! | a mirror exchanges encrypted files for plain ones | with `--allow-unencrypted` | has no mirrors | has no mirrors |
-//! | a new plain file joins encrypted ones | with `--allow-unencrypted` | allowed | allowed |
+//! | a file joins some that need another key | with `--allow-other-key` | allowed | allowed |
+//! | a new plain file joins both encrypted and plain ones | with `--allow-unencrypted` | allowed | allowed |
+//! | a new plain file joins only encrypted ones | with `--allow-unencrypted` | the same | the same |
+//! | a copy makes a file public | with `--allow-weaker-policy` | with `allow_weaker_policy` | with `x-amz-acl: public-read` |
 //! | a move makes a file public, or protects it less | with `--allow-weaker-policy` | after a question | has no moves |
 //!
 //! A small upload skips the lookups of these rules if the coordinator's `UploadChecks` pass. A stricter rule needs a stricter check.

@@ -49,7 +49,7 @@ pub struct Placement<'p> {
     pub moves: bool,
     /// See [`MoveRules::may_replace`].
     pub may_replace: bool,
-    /// A move may make the entry public, or protect it less.
+    /// The entry may become public, and a move may protect it less.
     pub allows_weaker_policy: bool,
 }
 

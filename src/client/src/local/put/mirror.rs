@@ -15,6 +15,7 @@ use crate::catalog::rules::look_alikes::{LookAlikes, notice_for};
 use crate::catalog::rules::names::Taken;
 use crate::content::attributes::Kind;
 use crate::put::content::HashedFile;
+use crate::put::options::StoreOptions;
 use crate::put::writer::Writer;
 use crate::transfer::Transfer;
 
@@ -156,7 +157,7 @@ impl Comparing<'_> {
             && self.has_content
             && (has_new_names || writer.key().is_some())
         {
-            self.result.notices.push(transfer.key_notice(file)?);
+            self.result.notices.push(transfer.key_notice(file, options)?);
         }
         self.set_emptied_aside(&mut stored.extra);
         if !options.dry_run && options.max_delete.is_none() {
@@ -331,7 +332,7 @@ pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<C
         result: Comparison::default(),
     };
     if writer.compares_keys && comparing.has_content {
-        comparing.result.notices = key_notices(transfer, &named).await?;
+        comparing.result.notices = key_notices(transfer, &named, &writer.options).await?;
     }
     for id in &named {
         comparing
@@ -387,8 +388,12 @@ pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<C
     Ok(result)
 }
 
-/// Returns a notice for each encrypted folder that gets a new file or folder with another key. Refuses plain ones.
-async fn key_notices(transfer: &Transfer, named: &[String]) -> Result<Vec<String>, ClientError> {
+/// Returns a notice for each encrypted folder that gets a new file or folder with another key. See [`Transfer::key_notice`].
+async fn key_notices(
+    transfer: &Transfer,
+    named: &[String],
+    options: &StoreOptions,
+) -> Result<Vec<String>, ClientError> {
     let mut folders = BTreeSet::new();
     for id in named {
         // A folder that is stored already is judged by its own files.
@@ -400,7 +405,7 @@ async fn key_notices(transfer: &Transfer, named: &[String]) -> Result<Vec<String
         }
     }
     let notices: Vec<_> = stream::iter(folders)
-        .map(|folder: String| async move { transfer.key_notice_for(&folder).await })
+        .map(|folder: String| async move { transfer.key_notice_for(&folder, options).await })
         .buffered(REQUESTS)
         .try_collect()
         .await?;

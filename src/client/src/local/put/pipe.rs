@@ -100,7 +100,7 @@ impl Files {
         {
             report
                 .notices
-                .extend(writer.transfer.key_notice_for(folder).await?);
+                .extend(writer.transfer.key_notice_for(folder, options).await?);
         }
         let mut reader = BufReader::new(reader);
         let start = reader.fill_buf().await;
