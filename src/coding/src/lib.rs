@@ -13,6 +13,6 @@ mod trailer;
 
 pub use codec::{CodingError, encode};
 pub use fingerprint::{FINGERPRINT, Fingerprinter, are_consistent};
-pub use recovery::{Piece, false_pieces, recover};
+pub use recovery::{Piece, false_pieces, recover, recover_after};
 pub use shard::{InvalidShard, MAX_CHUNK, Shard, strength};
 pub use trailer::Trailer;

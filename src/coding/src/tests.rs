@@ -2,7 +2,9 @@
 
 use itertools::Itertools as _;
 
-use crate::{Fingerprinter, Piece, Shard, are_consistent, encode, false_pieces, recover, strength};
+use crate::{
+    Fingerprinter, Piece, Shard, are_consistent, encode, false_pieces, recover, recover_after, strength,
+};
 
 fn content(size: usize) -> Vec<u8> {
     let mut content = vec![0; size];
@@ -113,6 +115,41 @@ fn false_shards_are_passed_over_and_identified() {
     let mut all = pieces(&content, 4, 0..6);
     all[..3].iter_mut().for_each(|piece| piece.bytes[0] ^= 1);
     assert_eq!(recovered(&all, &content), None);
+}
+
+#[test]
+fn any_number_of_false_shards_is_identified_while_enough_true_ones_exist() {
+    let content = content(50_000);
+    for (data, total, wrong) in [(6, 10, 4), (4, 12, 7), (2, 10, 8), (6, 14, 7), (6, 14, 8)] {
+        let mut all = pieces(&content, data, 0..total);
+        for (number, piece) in all[..wrong].iter_mut().enumerate() {
+            piece.bytes[number * 2] ^= 1;
+        }
+        assert_eq!(
+            recovered(&all, &content).as_ref(),
+            Some(&content),
+            "{data} {wrong}"
+        );
+        assert_eq!(false_pieces(&content, &all).unwrap(), Vec::from_iter(0..wrong));
+    }
+}
+
+#[test]
+fn false_shards_that_agree_with_each_other_do_not_hide_the_true_ones() {
+    let content = content(5_000);
+    let forged: Vec<_> = content.iter().map(|byte| !byte).collect();
+    let all = [pieces(&forged, 4, 0..7), pieces(&content, 4, [0, 1, 7, 8])].concat();
+    assert_eq!(recovered(&all, &content), Some(content));
+}
+
+#[test]
+fn search_that_continues_tries_only_sets_with_a_new_piece() {
+    let content = content(5_000);
+    let mut all = pieces(&content, 2, 0..3);
+    all[2].bytes[0] ^= 1;
+    let after = |tried| recover_after(&all, tried, blake3::hash(&content), 5_000).unwrap();
+    assert_eq!(after(1).as_ref(), Some(&content));
+    assert_eq!(after(2), None);
 }
 
 #[test]
