@@ -17,13 +17,15 @@ from lib.bench.common import (
     add_count,
     binaries,
     in_turn,
+    positive,
     print_header,
     print_row,
     require_equal,
     write_random_file,
 )
+from lib.bench.slow_line import slow_line
 from lib.deployment import Deployment, deployed
-from lib.launcher import wait_for
+from lib.launcher import free_ports, wait_for
 
 NODES = 7
 ZONES = 3
@@ -37,6 +39,9 @@ SETTINGS = {
     "brake_ratio": "1",
     **dict.fromkeys(["repair_delay", "repair_delay_few", "repair_delay_last"], "0s"),
 }
+# A read with a slow node may take this many times as long as one with that node off.
+SLOW_NODE_TARGET = 1.5
+SLOW_NODE_DIVISOR = 100
 # GNU time, because the peak memory that Python gets for a child includes that of Python.
 TIME = Path("/usr/bin/time")
 
@@ -52,6 +57,14 @@ def register(benchmarks: Benchmarks) -> None:
     add_count(parser, "--chunks", 256, f"chunks of {CHUNK_MIB} MiB in each of the two files")
     add_count(parser, "--rounds", 9, "alternating rounds of reads")
     parser.add_argument("--all-pairs", action="store_true", help="also read the file with each pair of nodes off")
+
+    parser = benchmarks.add("coding-slow-node", measure_slow_node)
+    add_count(parser, "--rate", 10_000, "upload rate of the quick nodes in kB/s")
+    add_count(parser, "--data-shards", 4, "data shards; there are two more nodes")
+    add_count(parser, "--rounds", 5, "reads for each figure")
+    parser.add_argument(
+        "--kib", type=positive, nargs="+", default=[256, 4096, 65536], metavar="N", help="sizes of the files"
+    )
 
 
 def measure(options: Options) -> None:
@@ -160,3 +173,76 @@ def compare_reads(network: Deployment, mib: int, rounds: int) -> None:
         peak = median(read.peak_mib for read in measured)
         print_row(name, f"{mib / seconds:,.0f}", f"{whole_seconds / seconds:.2f}", f"{cpu:.2f}", f"{peak:.0f}")
     print()
+
+
+def measure_slow_node(options: Options) -> None:
+    """Coded reads while one node sends at a hundredth of the others' rate.
+
+    For each size, the slow node is the one with the first data shard. It is off, or declares its rate, or is behind a
+    slow line that it does not declare. Fails if a read takes more than 1.5 times as long as with that node off.
+    """
+    nodes = options.data_shards + 2
+    settings = (f"coordinator.{key}={value}" for key, value in SETTINGS.items())
+    with deployed(binaries(), *settings, nodes=0) as network:
+        for _ in range(nodes):
+            network.add_node(f"--upload-rate={options.rate}kB/s")
+        network.command("policy", "set", "/", "--copies=3", f"--data-shards={options.data_shards}")
+        chunks = {}
+        for kib in options.kib:
+            write_random_file(network.root / str(kib), kib << 10)
+            network.command("file", "put", str(kib), f"--id={kib}", f"--chunk-size={CHUNK_MIB}MiB")
+            chunks[kib] = network.ask(f"files/{kib}")["file_info"]["chunks"]
+        wait_for_layout(network, (0, nodes * sum(map(len, chunks.values()))), "conversion")
+        network.command("repair", "pause")
+
+        print()
+        print_header("file", "node off", "slow, declared", "ratio", "slow, undeclared", "ratio")
+        ratios = []
+        for kib in options.kib:
+            first_shard = f"{chunks[kib][0]['chunk_id']}.{options.data_shards}-0"
+            holder = next(file for file in network.chunk_files() if file.name == first_shard).parents[2].name
+            off, *with_slow = reads_with_slow_node(network, str(kib), holder, options)
+            cells = [f"{kib:,} KiB", f"{off * 1000:,.0f} ms"]
+            for seconds in with_slow:
+                cells += [f"{seconds * 1000:,.0f} ms", f"{seconds / off:.2f}"]
+                ratios.append(seconds / off)
+            print_row(*cells)
+    if max(ratios) > SLOW_NODE_TARGET:
+        raise SystemExit(f"a ratio is above the target of {SLOW_NODE_TARGET}")
+
+
+def reads_with_slow_node(network: Deployment, name: str, node: str, options: Options) -> tuple[float, float, float]:
+    """Returns the median seconds of a read with the node off, with its rate declared, and with it undeclared."""
+    number = int(node.removeprefix("store-"))
+    slow_rate = options.rate * 1000 // SLOW_NODE_DIVISOR
+
+    def restart(*arguments: str, port: int = 0) -> None:
+        network.nodes[number].kill()
+        network.nodes[number] = network.start_node(node, *arguments, port=port)
+
+    def read_seconds() -> float:
+        check_bytes(network, name)
+        times = []
+        for _ in range(options.rounds):
+            # Otherwise the nodes are still paying for the previous read.
+            time.sleep(0.2)
+            began = time.monotonic()
+            get = [str(network.binaries / "coordinator"), "file", "get", name, "--to=-"]
+            subprocess.run(get, env=network.environment, stdout=subprocess.DEVNULL, check=True)
+            times.append(time.monotonic() - began)
+        return median(times)
+
+    def is_inactive() -> bool:
+        return any(item["node_id"] == node for item in network.ask("nodes?status=inactive")["items"])
+
+    network.nodes[number].kill()
+    wait_for(is_inactive, "the node to become inactive")
+    off = read_seconds()
+    restart(f"--upload-rate={slow_rate}B/s")
+    declared = read_seconds()
+    [port] = free_ports(1)
+    with slow_line(port, slow_rate) as outer_port:
+        restart(f"--advertise=127.0.0.1:{outer_port}", port=port)
+        undeclared = read_seconds()
+    restart(f"--upload-rate={options.rate}kB/s")
+    return off, declared, undeclared
