@@ -367,6 +367,7 @@ pub struct FoundChunk {
     #[schema(required)]
     pub node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The shard that each of these nodes has, in their order, such as `4-0`. Empty for a whole copy. The list is left out if all are whole.
+    /// Several shards of one node are separated by commas.
     /// A node with a shard also sends the whole chunk, but has to fetch other shards for that.
     #[prost(string, repeated, tag = "3")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -575,6 +576,7 @@ pub struct ChunkRecord {
     #[schema(required)]
     pub replication_count: i32,
     /// The shard that each named node has, in their order, such as `4-0`. Empty for a whole copy. The list is left out if all are whole.
+    /// Several shards of one node are separated by commas.
     /// A node with a shard also sends the whole chunk, but has to fetch other shards for that.
     #[prost(string, repeated, tag = "7")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -901,6 +903,7 @@ pub struct ChunkDetails {
     #[schema(required)]
     pub created_at: i64,
     /// The shard that each node in `stored_at_nodes` has, such as `4-0`. Empty for a whole copy. The list is left out if all are whole.
+    /// Several shards of one node are separated by commas.
     /// A node with a shard also sends the whole chunk, but has to fetch other shards for that.
     #[prost(string, repeated, tag = "8")]
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -1349,6 +1352,10 @@ pub struct InventoryAnswer {
     /// In the last answer, which is the only one if the node is rejected.
     #[prost(message, optional, tag = "2")]
     pub result: ::core::option::Option<ReportInventoryResponse>,
+    /// Beside `digests`: for each part, the digest of `shard_bytes` in place of the sizes. A part is only equal if this matches too.
+    /// It is empty for a part without shards, and the list is empty if there are none at all.
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    pub shard_digests: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeldChunk {
@@ -1366,6 +1373,12 @@ pub struct HeldChunk {
     /// The node has just made this shard from verified content.
     #[prost(bool, tag = "5")]
     pub is_new_shard: bool,
+    /// Shards that the node has besides `shard`, such as those of a rescued disk.
+    #[prost(string, repeated, tag = "6")]
+    pub further_shards: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// In an inventory: the total length of the node's shards of this chunk, without the last 40 bytes of each file.
+    #[prost(int64, optional, tag = "7")]
+    pub shard_bytes: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportInventoryResponse {
@@ -2559,7 +2572,6 @@ pub struct NewUpload {
     pub nonce: ::prost::alloc::string::String,
     /// Store plain content even in a folder whose files are all encrypted.
     #[prost(bool, tag = "12")]
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]
     pub allow_unencrypted: bool,
 }

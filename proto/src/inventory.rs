@@ -48,6 +48,11 @@ impl PartDigest {
         self.add(chunk_id, chunk_id, 1 << 63 | name);
     }
 
+    /// Adds the total length of a chunk's shards, to a digest for `InventoryAnswer.shard_digests`.
+    pub fn add_shard_bytes(&mut self, chunk_id: &str, bytes: u64) {
+        self.add(chunk_id, chunk_id, bytes);
+    }
+
     /// Returns the bytes for `InventoryAnswer.digests`.
     pub fn to_bytes(self) -> Vec<u8> {
         self.0.map(|sum| sum.to_be_bytes().to_vec()).unwrap_or_default()

@@ -40,7 +40,7 @@ pub const DELETE: &str = "delete";
 /// Type of a task that reads the chunk from all sources. Only nodes with the capability `verifies` get it.
 pub const VERIFY: &str = "verify";
 
-/// Type of a task that deletes the local whole copy, and keeps the shard beside it. Only nodes with the capability `shards` get it.
+/// Type of a task that keeps one shard, and deletes the other local files of its chunk. Only nodes with the capability `shards` get it.
 pub const CUT: &str = "cut";
 
 /// A node from which a chunk can be copied.

@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use zephyrfs_core::EncodedRows;
 use zephyrfs_core::copies::Sieve;
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, PackedId, Stage};
-use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form, PackedChunk, PackedCopy};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form, PackedChunk, PackedCopy, ShardSet};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 
 use super::registry::Registry;
@@ -125,6 +125,9 @@ pub(crate) struct Record {
     /// The form of each replica; empty if all are whole.
     #[serde(default, rename = "forms@16")]
     forms: Vec<Form>,
+    /// The further shards of each replica; empty if none has any.
+    #[serde(default, rename = "further@17")]
+    further: Vec<ShardSet>,
 }
 
 /// For each copy, the handle of its node times four, plus the number of its state.
@@ -172,6 +175,10 @@ enum Home {
 }
 
 impl Record {
+    fn further_shards(&self, position: usize) -> ShardSet {
+        self.further.get(position).copied().unwrap_or_default()
+    }
+
     pub(super) const fn listed_index(&self) -> u32 {
         match self.listed_at {
             Some(index) => index,
@@ -328,6 +335,11 @@ impl Segment {
             } else {
                 Vec::new()
             },
+            further: if replicas.iter().any(|replica| !replica.further.is_empty()) {
+                replicas.iter().map(|replica| replica.further).collect()
+            } else {
+                Vec::new()
+            },
         })
     }
 
@@ -343,6 +355,7 @@ impl Segment {
                     node: registry.packed_id_of(handle)?,
                     state,
                     form: record.form(copies.len()),
+                    further: record.further_shards(copies.len()),
                 });
             }
             let chunk = PackedChunk {
@@ -405,6 +418,7 @@ impl Segment {
             listed_at: _,
             codings,
             forms: _,
+            further: _,
         } = record;
         let mut copies = Vec::with_capacity(replicas.0.len());
         for copy in record.copies() {
@@ -414,6 +428,7 @@ impl Segment {
                 node,
                 state,
                 form: record.form(copies.len()),
+                further: record.further_shards(copies.len()),
             });
         }
         Ok(ChunkRow {

@@ -52,6 +52,7 @@ fn put_chunk(number: u64, nodes: &[u64]) -> Mutation {
         node: node(*number),
         state: CopyState::Stored,
         form: Form::Whole,
+        further: Default::default(),
     };
     let row = ChunkRow {
         hash: "00".into(),

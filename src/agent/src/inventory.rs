@@ -44,7 +44,7 @@ pub trait Storage: Send + Sync + 'static {
     fn scan(&self, prefix: u8) -> impl Future<Output = Option<Vec<wire::HeldChunk>>> + Send;
 
     /// Completes the chunks of a part that has to be listed. The size of a chunk may be costly to find out from a shard, so
-    /// [`Self::scan`] may leave it inexact: digests do not cover it.
+    /// [`Self::scan`] may leave it inexact: digests cover the length of the shard instead.
     fn complete(&self, chunks: Vec<wire::HeldChunk>) -> impl Future<Output = Vec<wire::HeldChunk>> + Send {
         ready(chunks)
     }
@@ -158,7 +158,7 @@ async fn compare(
         }
         if let Some(digests) = digests.take() {
             // If the scan has ended, the stream has broken, which the next answer shows.
-            let _is_scanning = digests.send(answer.digests);
+            let _is_scanning = digests.send(answer);
         }
     }
     Err(Status::aborted(
@@ -167,7 +167,7 @@ async fn compare(
 }
 
 /// Starts a scan, which waits for the coordinator's digests after its first page. Dropping the handle stops it.
-fn pages<S: Storage, D: Future<Output = Option<Vec<Vec<u8>>>> + Send + 'static>(
+fn pages<S: Storage, D: Future<Output = Option<wire::InventoryAnswer>> + Send + 'static>(
     node: &Arc<S>,
     page_size: usize,
     digests: D,
@@ -200,7 +200,7 @@ fn pages<S: Storage, D: Future<Output = Option<Vec<Vec<u8>>>> + Send + 'static>(
 async fn scan(
     node: &Arc<impl Storage>,
     page_size: usize,
-    digests: impl Future<Output = Option<Vec<Vec<u8>>>>,
+    digests: impl Future<Output = Option<wire::InventoryAnswer>>,
     pages: &mpsc::Sender<wire::ComparedPage>,
 ) -> Option<()> {
     let page = |chunks, same_parts| wire::ComparedPage {
@@ -221,8 +221,7 @@ async fn scan(
             timeout(RETRY_DELAY, pages.closed()).await.err()?;
         };
         unsent += chunks.len();
-        let expected = digests.get(usize::from(part));
-        if !chunks.is_empty() && expected.is_some_and(|expected| digest_of(&chunks).matches(expected)) {
+        if !chunks.is_empty() && is_same(&chunks, part, &digests) {
             same_parts.push(part);
         } else {
             listed.extend(node.complete(chunks).await);
@@ -239,15 +238,59 @@ async fn scan(
     Some(())
 }
 
-fn digest_of(chunks: &[wire::HeldChunk]) -> PartDigest {
-    let mut digest = PartDigest::EMPTY;
+/// Returns true if the chunks of a part have the coordinator's digests.
+fn is_same(chunks: &[wire::HeldChunk], part: u8, expected: &wire::InventoryAnswer) -> bool {
+    let mut files = PartDigest::EMPTY;
+    let mut shard_bytes = PartDigest::EMPTY;
     for chunk in chunks {
         if chunk.shard.is_empty() || !chunk.hash.is_empty() {
-            digest.add(&chunk.chunk_id, &chunk.hash, chunk.size.unsigned_abs());
+            files.add(&chunk.chunk_id, &chunk.hash, chunk.size.unsigned_abs());
         }
-        if !chunk.shard.is_empty() {
-            digest.add_shard(&chunk.chunk_id, &chunk.shard);
+        let shards = [&chunk.shard].into_iter().chain(&chunk.further_shards);
+        for shard in shards.filter(|shard| !shard.is_empty()) {
+            files.add_shard(&chunk.chunk_id, shard);
+        }
+        if let Some(bytes) = chunk.shard_bytes {
+            shard_bytes.add_shard_bytes(&chunk.chunk_id, bytes.unsigned_abs());
         }
     }
-    digest
+    let part = usize::from(part);
+    let of_shards = expected
+        .shard_digests
+        .get(part)
+        .filter(|digest| !digest.is_empty());
+    expected
+        .digests
+        .get(part)
+        .is_some_and(|digest| files.matches(digest))
+        && of_shards.is_none_or(|digest| shard_bytes.matches(digest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{PartDigest, is_same, wire};
+
+    #[test]
+    fn length_of_a_shard_matters_only_if_the_coordinator_sends_its_digest() {
+        let id = "01".repeat(32);
+        let held = |bytes| wire::HeldChunk {
+            chunk_id: id.clone(),
+            shard: "4-1".to_owned(),
+            shard_bytes: Some(bytes),
+            ..wire::HeldChunk::default()
+        };
+        let mut files = PartDigest::EMPTY;
+        files.add_shard(&id, "4-1");
+        let mut expected = wire::InventoryAnswer {
+            digests: vec![Vec::new(), files.to_bytes()],
+            ..wire::InventoryAnswer::default()
+        };
+        assert!(is_same(&[held(0)], 1, &expected));
+
+        let mut lengths = PartDigest::EMPTY;
+        lengths.add_shard_bytes(&id, 64);
+        expected.shard_digests = vec![Vec::new(), lengths.to_bytes()];
+        let same = [0, 64, 65].map(|bytes| is_same(&[held(bytes)], 1, &expected));
+        assert_eq!(same, [false, true, false]);
+    }
 }

@@ -229,6 +229,7 @@ pub(crate) fn chunk(copies: &[(&str, CopyState)]) -> ChunkRow {
         node: node.into(),
         state,
         form: Form::Whole,
+        further: Default::default(),
     };
     ChunkRow {
         hash: "hash".into(),

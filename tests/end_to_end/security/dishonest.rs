@@ -48,6 +48,8 @@ async fn files_of_others_stay_intact_and_secret() {
                 hash: "0".to_owned(),
                 size: 1,
                 is_new_shard: false,
+                further_shards: Vec::new(),
+                shard_bytes: None,
                 shard: String::new(),
             }];
             grpc.report_chunks(wire::ReportChunksRequest {

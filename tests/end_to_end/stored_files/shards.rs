@@ -43,6 +43,31 @@ impl StorageNetwork {
         .await;
     }
 
+    /// Copies the files of one node to another one, which restarts.
+    async fn rescue_shards(&mut self, from: usize, to: usize) {
+        self.stores[to].stop().await;
+        for path in self.stores[from].chunks().values() {
+            let relative = path.strip_prefix(self.stores[from].disk(0)).unwrap();
+            let target = self.stores[to].disk(0).join(relative);
+            fs::create_dir_all(target.parent().unwrap()).unwrap();
+            fs::copy(path, target).unwrap();
+        }
+        self.stores[to].start_again().await;
+    }
+
+    async fn until_shards_are_listed(&self, file: &str, expected: usize) {
+        until_ok("the coordinator lists the shards", async || {
+            let shown = self.run(&["file", "show", file, "-o", "table"]).await.stdout;
+            let lists = shown
+                .split("(shard ")
+                .skip(1)
+                .filter_map(|rest| rest.split(')').next());
+            let listed: usize = lists.map(|list| list.split(',').count()).sum();
+            (listed == expected).then_some(()).ok_or(shown)
+        })
+        .await;
+    }
+
     fn bytes_on_disks(&self) -> u64 {
         let files = self.stores.iter().flat_map(|store| store.chunks().into_values());
         files.map(|path| path.metadata().unwrap().len()).sum()
@@ -245,5 +270,94 @@ async fn holder_of_a_shard_serves_the_whole_chunk() {
     for holder in off {
         network.stores[holder].start_again().await;
     }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn inventory_reveals_shards_of_the_wrong_size() {
+    let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
+    network.ask("policy set / --data-shards 4").await;
+    network.create("f", MIB);
+    network.put("f", &[]).await;
+    network.until_layout((0, 6)).await;
+    // The node of an audit would read the shard too.
+    network.ask("repair pause").await;
+    let shards = network.data_shards();
+    for ((holder, path), length) in shards.iter().zip([0, MIB as u64]) {
+        network.stores[*holder].stop().await;
+        let file = fs::File::options().write(true).open(path).unwrap();
+        file.set_len(length).unwrap();
+        network.stores[*holder].start_again().await;
+        until_ok("the shard is set aside", async || {
+            (!path.exists()).then_some(()).ok_or("it is in place")
+        })
+        .await;
+    }
+    network.ask("repair resume").await;
+    network.until_layout((0, 6)).await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rescued_shards_are_read_and_repaired_from() {
+    let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
+    network.ask("policy set / --data-shards 4").await;
+    let content = network.create("f", MIB);
+    network.put("f", &[]).await;
+    network.until_layout((0, 6)).await;
+    network.ask("repair pause").await;
+    for store in &mut network.stores[..3] {
+        store.stop().await;
+    }
+    network.rescue_shards(0, 3).await;
+    network.until_shards_are_listed("f", 7).await;
+    assert!(network.get("f").await == content);
+    // A client that knows no shards asks any holder.
+    let url = format!(
+        "{}/chunks/{}",
+        network.stores[4].address(),
+        blake3::hash(&content)
+    );
+    let read = network.http().get(url).send().await.unwrap();
+    assert!(read.bytes().await.unwrap() == content);
+
+    // Two nodes return with empty folders, so their shards can only be made with the rescued one.
+    for store in &mut network.stores[1..3] {
+        store
+            .chunks()
+            .values()
+            .for_each(|path| fs::remove_file(path).unwrap());
+        store.start_again().await;
+    }
+    network.ask("repair resume").await;
+    until_ok("both nodes have a file again", async || {
+        let are_repaired = network.stores[1..3]
+            .iter()
+            .all(|store| !store.chunks().is_empty());
+        are_repaired.then_some(()).ok_or("not yet")
+    })
+    .await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn further_shards_of_a_healthy_chunk_are_collected() {
+    let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
+    network.ask("policy set / --data-shards 4").await;
+    let content = network.create("f", MIB);
+    network.put("f", &[]).await;
+    network.until_layout((0, 6)).await;
+    let before: Vec<_> = network.stores.iter().map(TestStore::chunks).collect();
+    network.ask("repair pause").await;
+    for to in 1..6 {
+        network.rescue_shards(0, to).await;
+    }
+    network.until_shards_are_listed("f", 11).await;
+
+    network.ask("repair resume").await;
+    network.until_layout((0, 6)).await;
+    network.until_shards_are_listed("f", 6).await;
+    assert!(network.stores.iter().map(TestStore::chunks).eq(before));
+    assert!(network.get("f").await == content);
     network.end().await;
 }

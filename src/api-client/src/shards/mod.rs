@@ -2,24 +2,41 @@
 //!
 //! Internal: this serves `store`, and any release may change it.
 
-use std::collections::BTreeSet;
+mod pace;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use blake3::Hash;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use tokio::time::sleep;
-use zephyrfs_coding::{MAX_CHUNK, Piece, Shard, false_pieces, recover, strength};
+use zephyrfs_coding::{MAX_CHUNK, Piece, Shard, false_pieces, recover_after, strength};
 use zephyrfs_runtime::panics::{Panicked, blocking};
 
 pub use crate::nodes::ShardPart;
+use pace::Transfers;
 
 /// Header with which a client asks for a shard instead of the whole chunk. The node repeats it.
 /// In a refusal, it names the shard that the node has instead.
 pub const SHARD: &str = "shard";
 
-/// Time without any answer after which a further node is asked.
-const HEDGE_AFTER: Duration = Duration::from_secs(2);
+/// Minimum time for which a node must lag behind the others, before a reader asks a further one.
+pub const READER_DELAY: Duration = Duration::from_millis(3);
+
+/// A shard that a node can send.
+#[derive(Debug, Clone, Copy)]
+pub struct ShardOffer {
+    /// Its name.
+    pub shard: Shard,
+    /// Lower is nearer. A node need not keep up with nearer ones.
+    pub distance: u8,
+    /// Time that the node should need, if its rate was measured or declared.
+    pub expected: Option<Duration>,
+}
 
 /// The result of reading shards. Nodes are named by their position in the caller's list.
 #[derive(Debug)]
@@ -32,20 +49,22 @@ pub struct Assembly<E> {
     pub refuted: Vec<usize>,
     /// The nodes that have failed.
     pub failed: Vec<(usize, E)>,
-    /// The nodes that had not begun to answer by the end.
-    pub silent: BTreeSet<usize>,
+    /// The nodes that had fallen behind the others, and had not finished by the end.
+    pub overtaken: Vec<usize>,
 }
 
-/// Reads as few of these shards as restore a chunk, the first ones first. Further ones replace those that fail or prove false.
+/// Reads as few of these shards as restore a chunk, the first ones first. Further ones replace those that fail, prove false, or lag
+/// behind the others for at least `delay`.
 ///
-/// `open` asks the node at a position. Once that answers, it returns a future of the shard's bytes.
+/// `open` asks the node at a position. Once that answers, it returns a future that collects the shard in the given body.
 ///
 /// # Errors
 /// Only after a bug.
 pub async fn assemble<E, Opening, Reading>(
     (hash, size): (Hash, u64),
-    shards: &[Shard],
-    open: impl Fn(usize) -> Opening,
+    offers: &[ShardOffer],
+    delay: Duration,
+    open: impl Fn(usize, BoundedBody) -> Opening,
 ) -> Result<Assembly<E>, Panicked>
 where
     Opening: Future<Output = Result<Reading, E>>,
@@ -56,37 +75,36 @@ where
         delivered: Vec::new(),
         refuted: Vec::new(),
         failed: Vec::new(),
-        silent: BTreeSet::new(),
+        overtaken: Vec::new(),
     };
-    let suffice =
-        |positions: &mut dyn Iterator<Item = &usize>| strength(positions.map(|at| Some(shards[*at]))) > 0;
+    let suffice = |delivered: &[usize], awaited: &[usize]| {
+        strength(delivered.iter().chain(awaited).map(|at| Some(offers[*at].shard))) > 0
+    };
     let mut opening = FuturesUnordered::new();
     let mut reading = FuturesUnordered::new();
-    let mut unasked = if size <= MAX_CHUNK { 0..shards.len() } else { 0..0 };
+    let mut unasked = if size <= MAX_CHUNK { 0..offers.len() } else { 0..0 };
+    let mut transfers = Transfers::new(delay);
     let mut pieces = Vec::new();
-    let mut running = BTreeSet::new();
-    let mut has_mismatch = false;
-    let mut is_overdue = false;
+    // Number of pieces that have not yielded the chunk.
+    let mut tried = 0;
     loop {
         // After a mismatch, one further shard allows new combinations.
-        while (is_overdue || running.is_empty() || !suffice(&mut running.iter().chain(&assembly.delivered)))
+        while (transfers.on_time().is_empty() || !suffice(&assembly.delivered, &transfers.on_time()))
             && let Some(at) = unasked.next()
         {
-            is_overdue = false;
-            running.insert(at);
-            assembly.silent.insert(at);
-            let opened = open(at);
+            let body = BoundedBody::new(offers[at].shard.length(size));
+            transfers.start(offers[at], &body);
+            let opened = open(at, body);
             opening.push(async move { (at, opened.await) });
         }
-        if running.is_empty()
-            || !suffice(&mut running.iter().chain(&assembly.delivered)) && assembly.silent.is_empty()
-        {
-            return Ok(assembly);
+        let running = transfers.running();
+        if running.is_empty() || !suffice(&assembly.delivered, &running) && opening.is_empty() {
+            break;
         }
         let (at, result) = tokio::select! {
             biased;
             Some((at, opened)) = opening.next() => {
-                assembly.silent.remove(&at);
+                transfers.note_answer(at);
                 match opened {
                     Ok(body) => {
                         reading.push(async move { (at, body.await) });
@@ -96,16 +114,16 @@ where
                 }
             }
             Some(read) = reading.next() => read,
-            () = sleep(HEDGE_AFTER), if !assembly.silent.is_empty() && !unasked.is_empty() => {
-                is_overdue = true;
+            () = sleep(transfers.time_to_check()), if !unasked.is_empty() => {
+                transfers.check(offers[unasked.start].expected);
                 continue;
             }
         };
-        running.remove(&at);
+        transfers.end(at, result.is_ok());
         match result {
             Ok(bytes) => {
                 pieces.push(Piece {
-                    shard: shards[at],
+                    shard: offers[at].shard,
                     bytes,
                 });
                 assembly.delivered.push(at);
@@ -115,33 +133,38 @@ where
                 continue;
             }
         }
-        if !suffice(&mut assembly.delivered.iter()) {
+        if !suffice(&assembly.delivered, &[]) {
             continue;
         }
-        match blocking(move || decode(pieces, hash, size, has_mismatch)).await? {
+        match blocking(move || decode(pieces, tried, hash, size)).await? {
             Ok((content, refuted)) => {
                 assembly.refuted = refuted
                     .into_iter()
                     .map(|piece| assembly.delivered[piece])
                     .collect();
                 assembly.content = Some(content);
-                return Ok(assembly);
+                break;
             }
-            Err(insufficient) => (pieces, has_mismatch) = (insufficient, true),
+            Err(insufficient) => {
+                tried = insufficient.len();
+                pieces = insufficient;
+            }
         }
     }
+    assembly.overtaken = transfers.overtaken();
+    Ok(assembly)
 }
 
 /// Returns the chunk, and after a mismatch the positions of the false pieces. Returns the pieces if they do not yield it.
 fn decode(
     pieces: Vec<Piece>,
+    tried: usize,
     hash: Hash,
     size: u64,
-    has_mismatch: bool,
 ) -> Result<(Vec<u8>, Vec<usize>), Vec<Piece>> {
-    let decoded = recover(&pieces, hash, size).and_then(|content| {
+    let decoded = recover_after(&pieces, tried, hash, size).and_then(|content| {
         let refuted = match &content {
-            Some(content) if has_mismatch => false_pieces(content, &pieces)?,
+            Some(content) if tried > 0 => false_pieces(content, &pieces)?,
             Some(_) | None => Vec::new(),
         };
         Ok(content.map(|content| (content, refuted)))
@@ -157,6 +180,8 @@ fn decode(
 pub struct BoundedBody {
     bytes: Vec<u8>,
     length: usize,
+    /// Number of bytes so far, for [`assemble`].
+    received: Arc<AtomicU64>,
 }
 
 impl BoundedBody {
@@ -166,6 +191,7 @@ impl BoundedBody {
         Self {
             bytes: Vec::with_capacity(length),
             length,
+            received: Arc::default(),
         }
     }
 
@@ -173,6 +199,7 @@ impl BoundedBody {
     pub fn add(&mut self, part: &[u8]) -> bool {
         let room = (self.length + 1).saturating_sub(self.bytes.len());
         self.bytes.extend_from_slice(&part[..part.len().min(room)]);
+        self.received.store(self.bytes.len() as u64, Ordering::Relaxed);
         self.bytes.len() <= self.length
     }
 

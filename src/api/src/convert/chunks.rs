@@ -141,6 +141,7 @@ mod tests {
             node: NodeId::from(node),
             state,
             form: Form::Whole,
+            further: Default::default(),
         };
         let chunk = ChunkRow {
             hash: ContentHash::from("h"),

@@ -104,12 +104,14 @@ impl Inventories {
     ) -> RpcResult<InventoryAnswers> {
         let last = |result: Response<wire::ReportInventoryResponse>| wire::InventoryAnswer {
             digests: Vec::new(),
+            shard_digests: Vec::new(),
             result: Some(result.into_inner()),
         };
         let answers = match self.begin(request.map(StreamExt::boxed)).await {
             Ok(begun) => {
                 let first = wire::InventoryAnswer {
                     digests: begun.inventory.digests(),
+                    shard_digests: begun.inventory.shard_digests(),
                     result: None,
                 };
                 stream::iter([Ok(first)])

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tokio::time::Instant;
-use zephyrfs_api_client::shards::{BoundedBody, ShardPart, assemble};
+use zephyrfs_api_client::shards::{BoundedBody, READER_DELAY, ShardOffer, ShardPart, assemble};
 use zephyrfs_api_client::{ClientError, NodeError};
 use zephyrfs_coding::{Shard, strength};
 
@@ -12,15 +12,26 @@ use super::layout::StoredChunk;
 use super::reader::Reader;
 use crate::transfer::node_list::{ListedNode, NodeList};
 
-/// The shards of a chunk, by the id of their node.
-pub(crate) type Shards = BTreeMap<String, Shard>;
+/// The shards of a chunk, by the id of their node. Each node has at least one, and the one that counts is first.
+pub(crate) type Shards = BTreeMap<String, Vec<Shard>>;
 
 /// Reads the two lists of a lookup. A node with a shard of a later format can still send the whole chunk.
 pub(crate) fn shards_by_node(nodes: &[String], names: &[String]) -> Shards {
-    let named = nodes.iter().zip(names);
-    named
-        .filter_map(|(node, name)| Some((node.clone(), name.parse().ok()?)))
-        .collect()
+    let mut shards = Shards::new();
+    for (node, names) in nodes.iter().zip(names) {
+        for shard in names.split(',').filter_map(|name| name.parse().ok()) {
+            add_shard(&mut shards, node, shard);
+        }
+    }
+    shards
+}
+
+/// Adds a node's shard. Returns false if it was known.
+pub(crate) fn add_shard(shards: &mut Shards, node: &str, shard: Shard) -> bool {
+    let known = shards.entry(node.to_owned()).or_default();
+    let is_new = !known.contains(&shard);
+    known.extend(is_new.then_some(shard));
+    is_new
 }
 
 impl StoredChunk {
@@ -54,7 +65,22 @@ impl Reader {
             return Ok(None);
         }
         let _turn = self.transfer.window.turn_to_decode(chunk.stored_size).await;
-        let open = |at: usize| {
+        let offer = |(node, shard): (&&ListedNode, &Shard)| {
+            let outlook = self.transfer.files.speeds.outlook(&node.id);
+            ShardOffer {
+                shard: *shard,
+                distance: if node.is_neighbour {
+                    0
+                } else {
+                    1 + node.distance as u8
+                },
+                expected: outlook
+                    .limited_to(node.declared_rate)
+                    .time_for(shard.length(chunk.stored_size)),
+            }
+        };
+        let offers: Vec<_> = holders.iter().zip(&shards).map(offer).collect();
+        let open = |at: usize, mut body: BoundedBody| {
             let node: &ListedNode = holders[at];
             let shard: Shard = shards[at];
             let length = shard.length(chunk.stored_size);
@@ -70,7 +96,6 @@ impl Reader {
                 let mut download = opening.await.map_err(ShardFault::Refused)?;
                 load.begin(length);
                 Ok(async move {
-                    let mut body = BoundedBody::new(length);
                     while let Some(part) = download.next().await.map_err(ShardFault::Broken)?
                         && body.add(&part)
                     {
@@ -84,13 +109,13 @@ impl Reader {
         };
         let began = Instant::now();
         let suspects = &self.transfer.suspects;
-        let assembly = assemble((chunk.hash, chunk.stored_size), &shards, open).await?;
+        let assembly = assemble((chunk.hash, chunk.stored_size), &offers, READER_DELAY, open).await?;
         if let Some(visitor) = self.transfer.visitor()
             && assembly.content.is_some()
         {
             visitor.begin();
         }
-        for at in assembly.silent {
+        for at in assembly.overtaken {
             suspects.blame_if_silent(&holders[at].id, began);
         }
         for at in &assembly.delivered {
@@ -132,22 +157,35 @@ impl Reader {
         (nodes, shards): (&'n NodeList, &Shards),
         failures: &mut Failures,
     ) -> Vec<(&'n ListedNode, Shard)> {
-        let listed = shards
+        let mut holders = Vec::new();
+        for (id, own) in shards {
+            if let Some(node) = nodes.find(id).filter(|node| self.may_ask(node, failures)) {
+                holders.extend(own.iter().map(|shard| (node, *shard)));
+            }
+        }
+        let Some(&(_, any)) = holders.first() else {
+            return holders;
+        };
+        let speeds = &self.transfer.files.speeds;
+        let declared: Vec<_> = holders
             .iter()
-            .filter_map(|(id, shard)| Some((nodes.find(id)?, *shard)));
-        let holders: Vec<_> = listed.filter(|(node, _)| self.may_ask(node, failures)).collect();
-        let ids = holders.iter().map(|(node, _)| node.id.as_str());
-        let length = holders
-            .first()
-            .map_or(0, |(_, shard)| shard.length(chunk.stored_size));
-        let prospects = self.transfer.files.speeds.compare(ids, length);
-        let mut ranked: Vec<_> = holders.into_iter().zip(prospects).collect();
-        ranked.sort_by_cached_key(|((node, shard), prospect)| {
+            .map(|(node, _)| (node.id.as_str(), node.declared_rate))
+            .collect();
+        let much_slower = speeds.much_slower(&declared, any.data().into());
+        let prospects = speeds.compare(declared.iter().map(|(id, _)| *id), any.length(chunk.stored_size));
+        let mut ranked: Vec<_> = holders
+            .into_iter()
+            .zip(much_slower.into_iter().zip(prospects))
+            .collect();
+        ranked.sort_by_cached_key(|((node, shard), (is_much_slower, prospect))| {
             let has_failed = self.transfer.suspects.failure(&node.id).is_some();
+            // It would share its node's line with the first one.
+            let is_further = shards.get(&node.id).and_then(|own| own.first()) != Some(shard);
             (
                 has_failed,
                 !node.is_active,
-                prospect.is_much_slower,
+                *is_much_slower,
+                is_further,
                 node.is_relayed,
                 node.distance,
                 !node.is_neighbour,

@@ -10,10 +10,11 @@ use rand::seq::SliceRandom as _;
 use tokio::time::{Instant, sleep};
 use zephyrfs_api_client::{ChunkPart, ClientError, Download, NodeClient, NodeError};
 use zephyrfs_cipher::FRAME;
+use zephyrfs_coding::Shard;
 use zephyrfs_proto::coordinator::ChunkDetails;
 use zephyrfs_tls::ChunkOperation;
 
-use super::coded::{Shards, shards_by_node};
+use super::coded::{Shards, add_shard, shards_by_node};
 use super::layout::StoredChunk;
 use super::paced::{Interruption, PacedDownload};
 use super::reader::{ChunkOwner, Reader};
@@ -58,7 +59,7 @@ struct Opened<'n> {
 pub(crate) struct Failures {
     pub(crate) reasons: BTreeMap<String, String>,
     /// These have refused the whole chunk, and named the shard that they have instead.
-    shards: Shards,
+    shards: BTreeMap<String, Shard>,
     /// These have asked to try again. They get no further request before the next pause.
     busy: BTreeMap<String, NodeFailure>,
     /// These have no more traffic for visitors.
@@ -164,18 +165,16 @@ impl Reader {
                     }
                 }
             }
-            let has_news = failures
-                .shards
-                .iter()
-                .any(|(node, shard)| shards.get(node) != Some(shard));
-            if has_news || !shards_are_first && !shards.is_empty() {
-                let mut known = shards.clone();
-                known.extend(failures.shards.clone());
-                if let Some(content) =
+            let mut known = shards.clone();
+            let mut has_news = false;
+            for (node, shard) in &failures.shards {
+                has_news |= add_shard(&mut known, node, *shard);
+            }
+            if (has_news || !shards_are_first && !shards.is_empty())
+                && let Some(content) =
                     Box::pin(self.fetch_shards(chunk, (&nodes, &known), &mut failures)).await?
-                {
-                    return receiver.accept_verified(content, chunk).await;
-                }
+            {
+                return receiver.accept_verified(content, chunk).await;
             }
             if attempt < ATTEMPTS {
                 continue;
@@ -204,6 +203,7 @@ impl Reader {
         );
         let lack = shards
             .values()
+            .flatten()
             .next()
             .map(|shard| format!("fewer than {} of its shards can be read", shard.data()));
         let error = ClientError::ChunkUnavailable {

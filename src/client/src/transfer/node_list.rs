@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use tokio::time::Instant;
 use zephyrfs_api_client::ClientError;
-use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, ZONE};
+use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, UPLOAD_RATE, ZONE};
 use zephyrfs_proto::rest::NodeRecord;
 
 use super::Transfer;
@@ -28,6 +28,8 @@ pub(crate) struct ListedNode {
     pub(crate) is_neighbour: bool,
     /// The client probably reaches it only through a relay.
     pub(crate) is_relayed: bool,
+    /// Its owner's limit on what it sends to this client, in bytes per second.
+    pub(crate) declared_rate: Option<u64>,
 }
 
 /// The smallest area that a node shares with the client, the nearest first.
@@ -67,12 +69,16 @@ impl NodeList {
             } else {
                 Distance::Far
             };
+            let is_neighbour = record.is_neighbour == Some(true);
+            // The limit is for the owner's line, which a neighbour does not use.
+            let declared_rate = record.capabilities.get(UPLOAD_RATE).filter(|_| !is_neighbour);
             let node = ListedNode {
+                declared_rate: declared_rate.and_then(|rate| rate.parse().ok()),
                 id: record.node_id.clone(),
                 address: record.addresses.into_iter().next().unwrap_or_default(),
                 is_active: record.status == "active",
                 distance,
-                is_neighbour: record.is_neighbour == Some(true),
+                is_neighbour,
                 is_relayed: record.is_relayed == Some(true),
             };
             by_id.insert(record.node_id, node);

@@ -109,6 +109,15 @@ impl Outlook {
         Some(time_at(self.rate?, self.backlog + bytes))
     }
 
+    /// Returns the outlook of a node whose owner may have limited its rate.
+    pub(crate) fn limited_to(self, declared: Option<u64>) -> Self {
+        let rates = self.rate.into_iter().chain(declared.map(|rate| rate as f64));
+        Self {
+            rate: rates.reduce(f64::min),
+            ..self
+        }
+    }
+
     /// Returns true if nothing is known about the node, and no running transfer will change that.
     pub(crate) const fn is_untried(self) -> bool {
         self.rate.is_none() && self.backlog == 0
@@ -150,6 +159,30 @@ impl Speeds {
             }
         };
         outlooks.iter().map(prospect).collect()
+    }
+
+    /// Returns for each node whether it is much slower than the `needed` quickest ones. Each comes with its declared rate.
+    /// One that was not measured yet is taken to be as fast as the best, within its limit.
+    pub(crate) fn much_slower(&self, nodes: &[(&str, Option<u64>)], needed: usize) -> Vec<bool> {
+        let measured: Vec<_> = nodes.iter().map(|(node, _)| self.outlook(node).rate).collect();
+        let unlimited = measured
+            .iter()
+            .zip(nodes)
+            .filter(|(_, (_, declared))| declared.is_none());
+        let best = unlimited.filter_map(|(rate, _)| *rate).reduce(f64::max);
+        let mut rates = Vec::new();
+        for (rate, (_, declared)) in measured.iter().zip(nodes) {
+            let limit = declared.map_or(f64::INFINITY, |rate| rate as f64);
+            rates.push(rate.or(best).unwrap_or(f64::INFINITY).min(limit));
+        }
+        let mut descending = rates.clone();
+        descending.sort_by(|one, other| other.total_cmp(one));
+        let pace = descending
+            .into_iter()
+            .take(needed)
+            .next_back()
+            .unwrap_or_default();
+        rates.iter().map(|rate| rate * MUCH_SLOWER < pace).collect()
     }
 
     /// Notes that a node is asked for these bytes.
@@ -267,6 +300,22 @@ mod tests {
         transfer(&speeds, "slow", 100, 1).await;
         sleep(REMEMBER_FOR / 2 + Duration::from_secs(1)).await;
         assert!(speeds.outlook("slow").is_untried());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn declared_or_measured_rate_is_compared_with_that_of_the_needed_nodes() {
+        let speeds = Speeds::default();
+        let nodes = [
+            ("free", None),
+            ("home", Some(MB)),
+            ("twin", Some(MB)),
+            ("modem", Some(32_000)),
+        ];
+        assert_eq!(speeds.much_slower(&nodes, 1), [false, true, true, true]);
+        assert_eq!(speeds.much_slower(&nodes, 2), [false, false, false, true]);
+        assert_eq!(speeds.much_slower(&nodes, 4), [false; 4]);
+        transfer(&speeds, "twin", MB, 10_000).await;
+        assert_eq!(speeds.much_slower(&nodes, 2), [false, false, true, true]);
     }
 
     #[tokio::test(start_paused = true)]

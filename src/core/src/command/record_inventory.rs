@@ -1,6 +1,7 @@
 //! Records the inventory of a node: the chunks that it found on its disks.
 
 mod filter;
+mod shards;
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use crate::id::{ChunkId, ContentHash, NodeId};
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::row::{
-    ChunkCopy, ChunkRow, ClusterRow, CopyState, DiskEvidence, Form, MAX_DATA_SHARDS, NodeRow, PARITY_SHARDS,
+    ChunkRow, ClusterRow, CopyState, DiskEvidence, Form, MAX_DATA_SHARDS, NodeRow, PARITY_SHARDS, ShardSet,
 };
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
@@ -75,6 +76,9 @@ pub struct HeldChunk {
     /// The node has just made the shard from verified content.
     #[serde(default, rename = "is_new_shard@16")]
     pub is_new_shard: bool,
+    /// Shards that the node has besides the one in `form`.
+    #[serde(default, rename = "further@17")]
+    pub further: ShardSet,
 }
 
 impl HeldChunk {
@@ -86,14 +90,7 @@ impl HeldChunk {
             size,
             form: Form::Whole,
             is_new_shard: false,
-        }
-    }
-
-    /// Returns the form without the states that only a decision can give to a copy.
-    const fn reported_form(&self) -> Form {
-        match self.form {
-            Form::Refuted(shard) => Form::Shard(shard),
-            form => form.without_task(),
+            further: ShardSet::EMPTY,
         }
     }
 
@@ -297,11 +294,7 @@ impl RecordInventory {
             },
             sharers: 0,
             unreferenced_since: Some(context.now.plus(self.quarantine)),
-            replicas: vec![ChunkCopy {
-                node: self.node.clone(),
-                state: CopyState::Stored,
-                form: held.reported_form(),
-            }],
+            replicas: vec![held.copy_on(&self.node, None)],
             codings: Vec::new(),
             is_lost: false,
             needs: Vec::new(),
@@ -328,14 +321,15 @@ impl RecordInventory {
             return None;
         }
         let mut changed = row.clone();
-        let form = held.reported_form();
+        let copy = held.copy_on(&self.node, Some(row));
+        let form = copy.form;
         match row
             .copy_on(&self.node)
             .map(|replica| (replica.state, replica.form))
         {
             Some((CopyState::Deleting, _)) => return None,
             Some((CopyState::Stored, known)) => {
-                changed.set_copy(&self.node, CopyState::Stored, known.after_report(form));
+                changed.put_copy(shards::after_report(known, copy));
                 return (changed != *row).then_some(changed);
             }
             Some((_, Form::Refuted(shard))) if form == Form::Shard(shard) && !held.is_new_shard => {
@@ -354,7 +348,7 @@ impl RecordInventory {
                 }
             }
         }
-        changed.set_copy(&self.node, CopyState::Stored, form);
+        changed.put_copy(copy);
         counts.is_needed |= was_drained;
         counts.has_upload |=
             row.state_on(&self.node) == Some(CopyState::Assigned) && row.created_at > node.disk.since;

@@ -13,8 +13,8 @@ use crate::gate::copies::may_trim;
 use crate::id::{ChunkId, NodeId, RequestId, TaskId};
 use crate::response::Response;
 use crate::row::{
-    Cause, ChunkCopy, ChunkRow, CopyState, Form, NodeRow, Reach, Shard, Sighting, TaskKind, TaskReason,
-    TaskRow,
+    Cause, ChunkCopy, ChunkRow, CopyState, Form, NodeRow, Reach, Shard, ShardSet, Sighting, TaskKind,
+    TaskReason, TaskRow,
 };
 use crate::units::Millis;
 use crate::view::{ReadSet, View};
@@ -347,7 +347,7 @@ impl RecordVerifications {
         // Nodes behind one address count once, and not at all if it is the address of the copy to give up.
         let mut addresses =
             BTreeSet::from_iter(leaving.filter(|node| node.serves_reads()).map(NodeRow::endpoint));
-        let good = row.strength(|copy| {
+        let good = row.counted_strength(|copy| {
             let is_other = Some(&copy.node) != leaving_id && copy.state == CopyState::Stored;
             let Some(node) = view
                 .nodes
@@ -370,7 +370,7 @@ impl RecordVerifications {
     /// Takes the last step of a conversion, if the verified copies that it leaves are enough. Returns the nodes that have to delete
     /// something, with the reasons for their tasks.
     ///
-    /// If the witness has read shards, the whole copies beside them are cut. If it has read only whole copies, all shards are deleted.
+    /// If the witness has read shards, the whole copies and further shards beside them are cut. If it has read only whole copies, all shards are deleted.
     fn finish_conversion(
         &self,
         (id, row): (&ChunkId, &mut ChunkRow),
@@ -404,6 +404,14 @@ impl RecordVerifications {
                         return Vec::new();
                     }
                     copy.form = Form::Cutting(shard);
+                    copy.further = ShardSet::EMPTY;
+                    deletions.push((copy.node.clone(), TaskReason::Coding));
+                }
+                Form::Shard(shard)
+                    if !copy.further.is_empty() && node.keeps_copies() && result.proves(copy) =>
+                {
+                    copy.form = Form::Cutting(shard);
+                    copy.further = ShardSet::EMPTY;
                     deletions.push((copy.node.clone(), TaskReason::Coding));
                 }
                 Form::Shard(_) if result.shards.is_empty() => {

@@ -254,6 +254,7 @@ impl UpdateChunkLocations {
                 node: node.clone(),
                 state: CopyState::Stored,
                 form: Form::Whole,
+                further: Default::default(),
             });
         }
         Ok(changed)
@@ -267,6 +268,7 @@ fn expect_copy(chunk: &mut ChunkRow, node: &NodeId) {
             node: node.clone(),
             state: CopyState::Assigned,
             form: Form::Whole,
+            further: Default::default(),
         });
     }
 }

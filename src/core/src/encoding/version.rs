@@ -53,6 +53,9 @@ impl Version {
     /// First version in which history has budgets, and uploaded files have a retention of their own.
     pub const BUDGETS: Self = Self(17);
 
+    /// First version that records several shards of a chunk on one node.
+    pub const FURTHER_SHARDS: Self = Self(17);
+
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(17);
     /// The next version, which only tests support.

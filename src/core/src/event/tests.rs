@@ -27,6 +27,7 @@ fn replicas<const N: usize>(replicas: [(&str, CopyState); N]) -> Box<[ChunkCopy]
         node: NodeId::from(node),
         state,
         form: Form::Whole,
+        further: Default::default(),
     };
     replicas.map(replica).into()
 }

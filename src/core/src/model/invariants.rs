@@ -259,6 +259,10 @@ impl<'a> RowLookup<'a> {
             {
                 return Err(format!("the form of {replica:?} does not fit its state"));
             }
+            let named = replica.form.named_shard();
+            if !replica.further.is_empty() && named.is_none_or(|shard| replica.further.contains(shard)) {
+                return Err(format!("the further shards of {replica:?} do not fit its form"));
+            }
             if !self.nodes.contains_key(&replica.node) {
                 return Err(format!("a replica on node {}, which has no row", replica.node));
             }

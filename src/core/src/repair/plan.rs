@@ -4,6 +4,7 @@
 //! limits on tasks and bandwidth. A [`Finding`] tells the caller when to plan a chunk again.
 
 mod coding;
+mod further_shards;
 mod targets;
 #[cfg(test)]
 mod tests;

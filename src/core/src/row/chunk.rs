@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AppliedPolicies, Form, PARITY_SHARDS, Shard};
+use super::{AppliedPolicies, Form, PARITY_SHARDS, Shard, ShardSet};
 use crate::id::{ContentHash, FileId, NodeId, Stage};
 use crate::units::{ByteSize, Timestamp};
 
@@ -57,6 +57,10 @@ pub struct ChunkCopy {
     /// Whether it is whole or a shard.
     #[serde(default, rename = "form@16")]
     pub form: Form,
+    /// Shards that the node has besides the one that `form` names, such as those of a rescued disk. They can be read, but fail with
+    /// their node, so they add no [strength](ChunkRow::strength) to a chunk that is readable without them.
+    #[serde(default, rename = "further@17")]
+    pub further: ShardSet,
 }
 
 impl ChunkCopy {
@@ -66,7 +70,15 @@ impl ChunkCopy {
             node,
             state,
             form: Form::Whole,
+            further: ShardSet::EMPTY,
         }
+    }
+
+    /// Returns the shards that a reader can ask for, the one that counts first. There are none for a whole copy.
+    pub fn readable_shards(&self) -> impl Iterator<Item = Shard> + use<> {
+        let further = self.further;
+        let counted = self.form.shard().into_iter();
+        counted.flat_map(move |shard| std::iter::once(shard).chain(further.iter()))
     }
 
     /// Changes the state. Only a stored copy can have a task that changes its form, and clients upload only whole ones.
@@ -79,6 +91,9 @@ impl ChunkCopy {
             (_, form) if form.shard().is_none() => Form::Whole,
             (_, form) => form.without_task(),
         };
+        if self.form == Form::Whole {
+            self.further = ShardSet::EMPTY;
+        }
     }
 }
 
@@ -218,14 +233,28 @@ impl ChunkRow {
         }
     }
 
-    /// Changes or adds the copy on a node, with its form.
+    /// Changes or adds the copy on a node, with its form. Further shards stay as long as the same shard is stored.
     pub(crate) fn set_copy(&mut self, node: &NodeId, state: CopyState, form: Form) {
-        let copy = ChunkCopy {
+        let has_same_files = |known: &&ChunkCopy| {
+            known.state == CopyState::Stored
+                && state == CopyState::Stored
+                && known.form.named_shard() == form.without_task().named_shard()
+        };
+        let further = self
+            .copy_on(node)
+            .filter(has_same_files)
+            .map(|known| known.further);
+        self.put_copy(ChunkCopy {
             node: node.clone(),
             state,
             form,
-        };
-        match self.replicas.iter_mut().find(|replica| replica.node == *node) {
+            further: further.unwrap_or_default(),
+        });
+    }
+
+    /// Replaces or adds the copy on a node.
+    pub(crate) fn put_copy(&mut self, copy: ChunkCopy) {
+        match self.replicas.iter_mut().find(|replica| replica.node == copy.node) {
             Some(replica) => *replica = copy,
             None => self.replicas.push(copy),
         }
@@ -236,26 +265,33 @@ impl ChunkRow {
         self.copy_on(node).map_or(Form::Whole, |copy| copy.form)
     }
 
+    /// Returns the [further shards](ChunkCopy::further) on a node.
+    pub fn further_on(&self, node: &NodeId) -> ShardSet {
+        self.copy_on(node).map_or(ShardSet::EMPTY, |copy| copy.further)
+    }
+
     /// Returns true if any copy is a shard, or has one beside it.
     pub fn has_shards(&self) -> bool {
         self.replicas.iter().any(|copy| copy.form != Form::Whole)
     }
 
-    /// Returns the name of the shard on each of these nodes, which is empty for a whole copy. The list is empty if all are whole.
+    /// Returns the names of the shards on each of these nodes, separated by commas. A whole copy has none. The list is empty if all
+    /// are whole.
     pub fn shard_names<'n>(&self, nodes: impl IntoIterator<Item = &'n NodeId>) -> Vec<String> {
         if self.replicas.iter().all(|copy| copy.form.shard().is_none()) {
             return Vec::new();
         }
         let name = |node| {
-            self.form_on(node)
-                .shard()
-                .map(|shard| shard.to_string())
-                .unwrap_or_default()
+            let shards = self
+                .copy_on(node)
+                .into_iter()
+                .flat_map(ChunkCopy::readable_shards);
+            Vec::from_iter(shards.map(|shard| shard.to_string())).join(",")
         };
         nodes.into_iter().map(name).collect()
     }
 
-    /// Returns the first shard that no copy names. If all are named, it returns one whose copies do not count.
+    /// Returns the first shard that no copy names, preferably one that no node has. If all are named, it returns one whose copies do not count.
     pub(crate) fn free_shard(&self, data: u8, counts: impl Fn(&ChunkCopy) -> bool) -> Option<Shard> {
         let all = || (0..data.saturating_add(PARITY_SHARDS)).map(|index| Shard { data, index });
         let copies_of = |shard| {
@@ -263,7 +299,10 @@ impl ChunkRow {
                 .iter()
                 .filter(move |copy| copy.form.named_shard() == Some(shard))
         };
-        let unnamed = all().find(|shard| copies_of(*shard).next().is_none());
+        let is_further = |shard| self.replicas.iter().any(|copy| copy.further.contains(shard));
+        let unnamed = all()
+            .filter(|shard| copies_of(*shard).next().is_none())
+            .min_by_key(|shard| is_further(*shard));
         unnamed
             .or_else(|| all().find(|shard| !copies_of(*shard).any(&counts)))
             .filter(|shard| shard.is_valid())

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{CopyState, Form};
+use super::{CopyState, Form, ShardSet};
 use crate::id::{NodeId, PackedId};
 use crate::units::{ByteSize, Timestamp};
 
@@ -37,4 +37,6 @@ pub struct PackedCopy<'a> {
     pub state: CopyState,
     #[serde(rename = "form@16")]
     pub form: Form,
+    #[serde(rename = "further@17")]
+    pub further: ShardSet,
 }

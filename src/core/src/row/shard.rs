@@ -67,7 +67,7 @@ pub enum Form {
     Splitting(Shard),
     /// The whole chunk, and this shard beside it. Only the whole chunk counts.
     Split(Shard),
-    /// This shard. The node has a task to delete the whole chunk beside it.
+    /// This shard. The node has a task to delete the whole chunk, or the further shards, beside it.
     Cutting(Shard),
     /// This shard.
     Shard(Shard),

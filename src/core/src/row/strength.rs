@@ -1,8 +1,9 @@
 //! Strength: the number of nodes that must fail to make a chunk unreadable. Every rule about a chunk's safety uses this measure.
 //!
 //! It is the number of whole copies, plus one for a sufficient set of shards and one for each further shard of that set.
+//! A node counts with one shard. If the chunk can only be restored with further shards of the same nodes, its strength is one.
 
-use super::{ChunkCopy, ChunkRow, CopyState, Form, MAX_DATA_SHARDS, Shard};
+use super::{ChunkCopy, ChunkRow, CopyState, Form, MAX_DATA_SHARDS, Shard, ShardSet};
 use crate::id::NodeId;
 
 /// Returns the strength of copies on different nodes. `None` is a whole copy.
@@ -22,25 +23,37 @@ pub fn strength_of(copies: impl IntoIterator<Item = Option<Shard>>) -> usize {
     whole + of_sets.sum::<usize>()
 }
 
+/// Like [`strength_of`], for copies with their further shards.
+fn strength_with_further(copies: impl Iterator<Item = (Option<Shard>, ShardSet)>) -> usize {
+    let mut held = ShardSet::EMPTY;
+    let counted = strength_of(copies.map(|(shard, further)| {
+        held = shard.into_iter().fold(held.union(further), ShardSet::with);
+        shard
+    }));
+    if counted > 0 {
+        counted
+    } else {
+        strength_of(held.iter().map(Some)).min(1)
+    }
+}
+
 impl ChunkRow {
     /// Returns the strength of the copies that match `filter`. It sees each copy once, in their order.
     pub fn strength(&self, mut filter: impl FnMut(&ChunkCopy) -> bool) -> usize {
-        strength_of(
-            self.replicas
-                .iter()
-                .filter(|copy| filter(copy))
-                .map(|copy| copy.form.shard()),
-        )
+        let copies = self.replicas.iter().filter(|copy| filter(copy));
+        strength_with_further(copies.map(|copy| (copy.form.shard(), copy.further)))
+    }
+
+    /// Like [`Self::strength`], without further shards. A verification reads none of them.
+    pub(crate) fn counted_strength(&self, mut filter: impl FnMut(&ChunkCopy) -> bool) -> usize {
+        let copies = self.replicas.iter().filter(|copy| filter(copy));
+        strength_of(copies.map(|copy| copy.form.shard()))
     }
 
     /// Like [`Self::strength`], once the shards that are growing have become whole copies.
     pub fn planned_strength(&self, mut filter: impl FnMut(&ChunkCopy) -> bool) -> usize {
-        strength_of(
-            self.replicas
-                .iter()
-                .filter(|copy| filter(copy))
-                .map(ChunkCopy::planned_shard),
-        )
+        let copies = self.replicas.iter().filter(|copy| filter(copy));
+        strength_with_further(copies.map(|copy| (copy.planned_shard(), copy.further)))
     }
 
     /// Returns the strength of the copies on these nodes.

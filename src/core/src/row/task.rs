@@ -77,7 +77,7 @@ impl TaskRow {
             )
     }
 
-    /// Returns true if the node must delete only its whole copy, and keep the shard beside it. All rules for deletions apply.
+    /// Returns true if the node must keep the shard that counts, and delete its other files of the chunk. All rules for deletions apply.
     pub const fn is_cut(&self) -> bool {
         matches!((self.kind, self.reason), (TaskKind::Delete, TaskReason::Coding))
     }

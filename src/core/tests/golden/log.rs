@@ -129,6 +129,7 @@ golden!(commands, "command", Command {
             size: ByteSize::new(1_048_576),
             form: Form::Whole,
             is_new_shard: false,
+            further: Default::default(),
         }],
         missing: vec!["second".into()],
         quarantine: Millis::from_seconds(86_400),

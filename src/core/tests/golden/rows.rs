@@ -42,8 +42,8 @@ golden!(rows, "row", Row {
         sharers: 1,
         unreferenced_since: None,
         replicas: vec![
-            ChunkCopy { node: node("node-1"), state: CopyState::Stored, form: Form::Whole },
-            ChunkCopy { node: node("node-2"), state: CopyState::Assigned, form: Form::Whole },
+            ChunkCopy { node: node("node-1"), state: CopyState::Stored, form: Form::Whole, further: Default::default() },
+            ChunkCopy { node: node("node-2"), state: CopyState::Assigned, form: Form::Whole, further: Default::default() },
         ],
         is_lost: false,
         needs: Vec::new(),
@@ -160,7 +160,7 @@ golden!(lost_chunks, "lost_chunk", ChunkRow {
         index: 3,
         sharers: 0,
         unreferenced_since: None,
-        replicas: vec![ChunkCopy { node: node("node-1"), state: CopyState::Missing, form: Form::Whole }],
+        replicas: vec![ChunkCopy { node: node("node-1"), state: CopyState::Missing, form: Form::Whole, further: Default::default() }],
         is_lost: true,
         needs: Vec::new(),
         other_sizes: Vec::new(),
@@ -392,6 +392,7 @@ golden!(coded_chunks, "coded_chunk", ChunkRow {
             node: node("n"),
             state: CopyState::Stored,
             form: form(Shard { data: 4, index }),
+            further: Default::default(),
         };
         ChunkRow {
             hash: "h".into(),
@@ -407,6 +408,15 @@ golden!(coded_chunks, "coded_chunk", ChunkRow {
             other_sizes: Vec::new(),
             codings: vec![(4, 1)],
         }
+    },
+});
+
+golden!(copies_with_further_shards, "further_shards_17", ChunkCopy {
+    ChunkCopy { .. } => ChunkCopy {
+        node: node("n"),
+        state: CopyState::Stored,
+        form: Form::Shard(Shard { data: 4, index: 3 }),
+        further: [(2, 0), (4, 0), (6, 13)].map(|(data, index)| Shard { data, index }).into_iter().collect(),
     },
 });
 

@@ -84,6 +84,8 @@ impl FileLoad {
                                 hash: chunk.hash.clone(),
                                 size: chunk.size,
                                 is_new_shard: false,
+                                further_shards: Vec::new(),
+                                shard_bytes: None,
                                 shard: String::new(),
                             });
                         }

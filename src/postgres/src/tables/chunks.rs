@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId};
-use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form, ShardSet};
 use zephyrfs_core::units::ByteSize;
 
 use super::nodes::size;
@@ -58,6 +58,9 @@ struct LaterFields {
     /// The forms of the copies that are not plainly whole. A column for them would lock their table.
     #[serde(default, rename = "forms@16")]
     forms: Vec<(NodeId, Form)>,
+    /// The further shards of the copies that have any.
+    #[serde(default, rename = "further@17")]
+    further: Vec<(NodeId, ShardSet)>,
 }
 
 /// A chunk with the positions of its copies.
@@ -77,11 +80,14 @@ pub(crate) fn read(row: &PgRow) -> Result<StoredChunk, StoreError> {
             other_sizes,
             codings,
             forms,
+            further,
         },
     ) = split_hash(row.try_get("hash")?)?;
     let replicas = nodes.into_iter().zip(states).map(|(node, state)| {
         let form = forms.iter().find(|(other, _)| other.as_str() == node);
+        let further = further.iter().find(|(other, _)| other.as_str() == node);
         Ok(ChunkCopy {
+            further: further.map_or(ShardSet::EMPTY, |(_, shards)| *shards),
             form: form.map_or(Form::Whole, |(_, form)| *form),
             node: NodeId::new(node),
             state: CopyState::from_text(&state)?,
@@ -126,11 +132,15 @@ pub(crate) fn put(
     statement.bind(rows.iter().map(|(id, _)| id.as_str()).collect::<Vec<_>>())?;
     let hashes = each().map(|row| {
         let with_shards = row.replicas.iter().filter(|copy| copy.form != Form::Whole);
+        let with_further = row.replicas.iter().filter(|copy| !copy.further.is_empty());
         let later = LaterFields {
             needs: row.needs.clone(),
             other_sizes: row.other_sizes.clone(),
             codings: row.codings.clone(),
             forms: with_shards.map(|copy| (copy.node.clone(), copy.form)).collect(),
+            further: with_further
+                .map(|copy| (copy.node.clone(), copy.further))
+                .collect(),
         };
         hash_with(&row.hash, &later)
     });
@@ -264,6 +274,7 @@ mod tests {
             node: node.to_string().as_str().into(),
             state: CopyState::Stored,
             form: Form::Whole,
+            further: Default::default(),
         };
         nodes.chars().map(copy).collect()
     }

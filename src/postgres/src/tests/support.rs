@@ -270,6 +270,7 @@ pub(super) fn confirmation(node: &str, file: &str) -> Proposal {
             size: ByteSize::new(4 << 20),
             form: Form::Whole,
             is_new_shard: false,
+            further: Default::default(),
         }],
         missing: Vec::new(),
         quarantine: Millis::new(0),

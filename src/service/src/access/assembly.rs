@@ -58,14 +58,13 @@ impl Access {
         let mut holders = Vec::new();
         for other in chunk.nodes_stored_first() {
             let row = view.nodes.get(other).filter(|row| row.serves_reads());
-            let shard = chunk
-                .form_on(other)
-                .shard()
-                .filter(|_| chunk.state_on(other) != Some(CopyState::Fetching));
-            holders.extend(
-                row.zip(shard)
-                    .map(|(row, shard)| (other, row.client_address(), shard)),
-            );
+            let copy = chunk
+                .copy_on(other)
+                .filter(|copy| copy.state != CopyState::Fetching);
+            if let Some((row, copy)) = row.zip(copy) {
+                let shards = copy.readable_shards();
+                holders.extend(shards.map(|shard| (other, row.client_address(), shard)));
+            }
         }
         if strength_of(holders.iter().map(|(.., shard)| Some(*shard))) == 0 {
             return forbidden(format!("too few shards of chunk {id} are on running nodes"));

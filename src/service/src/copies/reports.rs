@@ -75,7 +75,7 @@ impl Copies {
         let results = validate::verifications(&self.base.limits, verifications)?;
         let report = RecordInventory {
             node: node.clone(),
-            held: held.clone(),
+            held: validate::recordable(held.clone(), self.base.rules_context().version),
             missing: Vec::new(),
             removed,
             is_verified: true,

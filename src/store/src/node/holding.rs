@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zephyrfs_coding::{Shard, Trailer};
+use zephyrfs_coding::{MAX_CHUNK, Shard, Trailer};
 use zephyrfs_proto::coordinator as wire;
 
 use super::{ChunkError, Node};
@@ -12,14 +12,14 @@ use crate::disk::{DiskError, Finding, StoredChunk};
 use crate::disks::Disks;
 
 /// The good files of a chunk. There is at least one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Holding {
     pub(super) id: ChunkId,
     /// Size of the whole chunk.
     pub(super) size: u64,
     pub(super) is_whole: bool,
-    /// There are several only if a disk was away. Then the first one counts.
-    pub(super) shard: Option<Shard>,
+    /// There are several if a disk was away, or was rescued from another node. The coordinator chooses the one that counts.
+    pub(super) shards: Vec<Shard>,
 }
 
 impl Holding {
@@ -28,7 +28,7 @@ impl Holding {
             id,
             size,
             is_whole: true,
-            shard: None,
+            shards: Vec::new(),
         }
     }
 
@@ -36,45 +36,27 @@ impl Holding {
     fn of(files: impl IntoIterator<Item = (CopyName, u64)>) -> Option<Self> {
         let mut files = files.into_iter();
         let (first, size) = files.next()?;
+        let others = files.filter_map(|(name, _)| name.shard);
         Some(Self {
             id: first.chunk,
             size,
             is_whole: first.shard.is_none(),
-            shard: first.shard.or_else(|| files.next()?.0.shard),
+            shards: first.shard.into_iter().chain(others).collect(),
         })
     }
 
-    /// Returns the holdings in a scan. For a shard alone, the size is only an upper bound: the exact one is inside of its file.
-    pub(super) fn of_scan(files: &[StoredChunk]) -> Vec<Self> {
-        if files.iter().all(|file| file.id.shard.is_none()) {
-            return files
-                .iter()
-                .map(|file| Self::whole(file.id.chunk, file.size))
-                .collect();
-        }
-        let mut by_chunk = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for &StoredChunk { id, size } in files {
-            let of_shard = |shard: Shard| {
-                size.saturating_sub(Trailer::LENGTH as u64)
-                    .saturating_mul(shard.data().into())
-            };
-            by_chunk
-                .entry(id.chunk)
-                .or_default()
-                .insert(id, id.shard.map_or(size, of_shard));
-        }
-        by_chunk.into_values().filter_map(Self::of).collect()
-    }
-
     /// Returns the names of the files.
-    pub(super) fn names(self) -> impl Iterator<Item = CopyName> {
+    pub(super) fn names(&self) -> Vec<CopyName> {
         let whole = self.is_whole.then(|| self.id.into());
-        whole
-            .into_iter()
-            .chain(self.shard.map(|shard| CopyName::of_shard(self.id, shard)))
+        let shards = self
+            .shards
+            .iter()
+            .map(|shard| CopyName::of_shard(self.id, *shard));
+        whole.into_iter().chain(shards).collect()
     }
 
-    pub(super) fn to_wire(self) -> wire::HeldChunk {
+    pub(super) fn into_wire(self) -> wire::HeldChunk {
+        let mut shards = self.shards.iter().map(Shard::to_string);
         wire::HeldChunk {
             chunk_id: self.id.to_string(),
             hash: if self.is_whole {
@@ -83,14 +65,45 @@ impl Holding {
                 String::new()
             },
             size: i64::try_from(self.size).unwrap_or(i64::MAX),
-            shard: self.shard.map(|shard| shard.to_string()).unwrap_or_default(),
+            shard: shards.next().unwrap_or_default(),
             is_new_shard: false,
+            further_shards: shards.collect(),
+            shard_bytes: None,
         }
     }
 }
 
+/// Returns the chunks in a scan. Without a whole copy, the size is only an upper bound: the exact one is inside of a shard's file.
+pub(super) fn chunks_in(files: &[StoredChunk]) -> Vec<wire::HeldChunk> {
+    if files.iter().all(|file| file.id.shard.is_none()) {
+        return files
+            .iter()
+            .map(|file| Holding::whole(file.id.chunk, file.size).into_wire())
+            .collect();
+    }
+    let mut by_chunk = BTreeMap::<ChunkId, (BTreeMap<CopyName, u64>, Option<u64>)>::new();
+    for &StoredChunk { id, size } in files {
+        let (sizes, shard_bytes) = by_chunk.entry(id.chunk).or_default();
+        let Some(shard) = id.shard else {
+            sizes.insert(id, size);
+            continue;
+        };
+        let length = size.saturating_sub(Trailer::LENGTH as u64);
+        // The coordinator would refuse the whole inventory for one file that has grown beyond its limit.
+        sizes.insert(id, length.saturating_mul(shard.data().into()).min(MAX_CHUNK));
+        *shard_bytes = Some(length.saturating_add(shard_bytes.unwrap_or_default()));
+    }
+    let to_wire = |(sizes, shard_bytes): (BTreeMap<CopyName, u64>, Option<u64>)| {
+        Some(wire::HeldChunk {
+            shard_bytes: shard_bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX)),
+            ..Holding::of(sizes)?.into_wire()
+        })
+    };
+    by_chunk.into_values().filter_map(to_wire).collect()
+}
+
 /// The result of reading all files of a chunk.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Inspection {
     pub(super) holding: Option<Holding>,
     /// A file has just stopped counting, and the coordinator knows what is left.
@@ -119,7 +132,7 @@ impl Node {
         }));
         let has_lost_file = best().any(|(_, finding)| finding == Finding::Damaged);
         if has_lost_file {
-            self.report_reduction(id, holding).await?;
+            self.report_reduction(id, holding.clone()).await?;
         }
         Ok(Inspection {
             holding,
@@ -129,7 +142,7 @@ impl Node {
 
     /// Waits until the coordinator has recorded what the node has.
     pub(super) async fn report(&self, holding: Holding) -> Result<(), ChunkError> {
-        let confirmed = self.confirmations.confirm(holding.to_wire()).await;
+        let confirmed = self.confirmations.confirm(holding.into_wire()).await;
         self.recorded(confirmed, ChunkError::Unrecorded)
     }
 
@@ -140,7 +153,7 @@ impl Node {
         left: Option<Holding>,
     ) -> Result<(), ChunkError> {
         let reported = match left {
-            Some(left) => self.confirmations.reduced(left.to_wire()).await,
+            Some(left) => self.confirmations.reduced(left.into_wire()).await,
             None => self.confirmations.removed(id.to_string()).await,
         };
         self.recorded(reported, ChunkError::Unanswered)

@@ -45,7 +45,7 @@ use crate::traffic::{OutOfTraffic, Traffic};
 
 pub(crate) use accounting::{account, close_account};
 pub(crate) use challenges::MAX_DOWNLOADED;
-use holding::{Holding, names_of, with_exact_sizes};
+use holding::{Holding, chunks_in, names_of, with_exact_sizes};
 pub(crate) use membership::{News, Profile, Registration, announce_stop, take_part};
 pub(crate) use shard_sources::read_checked;
 pub(crate) use upkeep::keep_up;
@@ -130,7 +130,7 @@ pub(crate) enum ChunkError {
     #[error("the task has expired")]
     Expired,
     /// The node has not, or no longer, the shard that it is to keep.
-    #[error("the shard beside the whole copy is missing or damaged")]
+    #[error("the shard to keep is missing or damaged")]
     NoShard,
     /// The chunk cannot be obtained, or has no shards.
     #[error("no node could provide the chunk: {0}")]
@@ -452,7 +452,8 @@ impl Node {
         let Some(holding) = self.inspect(id).await?.holding else {
             return Ok(false);
         };
-        self.on_disks(move |disks| holding.names().try_for_each(|name| disks.sync(name)))
+        let names = holding.names();
+        self.on_disks(move |disks| names.into_iter().try_for_each(|name| disks.sync(name)))
             .await??;
         self.report(holding).await?;
         Ok(true)
@@ -496,12 +497,7 @@ impl Storage for Node {
         if self.disks.fault().is_some() != self.has_registered_fault.load(Ordering::Relaxed) {
             return None;
         }
-        Some(
-            Holding::of_scan(&found)
-                .into_iter()
-                .map(Holding::to_wire)
-                .collect(),
-        )
+        Some(chunks_in(&found))
     }
 
     async fn complete(&self, chunks: Vec<wire::HeldChunk>) -> Vec<wire::HeldChunk> {

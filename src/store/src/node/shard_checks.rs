@@ -5,7 +5,7 @@ use rand::RngExt as _;
 use tokio::time::timeout;
 use zephyrfs_agent::Storage as _;
 use zephyrfs_api_client::proofs::Challenge;
-use zephyrfs_api_client::shards::ShardPart;
+use zephyrfs_api_client::shards::{BoundedBody, ShardPart};
 use zephyrfs_coding::{
     CodingError, FINGERPRINT, Piece, Shard, are_consistent, false_pieces, recover, strength,
 };
@@ -92,7 +92,7 @@ async fn ask(
             ShardPart::Fingerprint(_) => FINGERPRINT as u64,
             _ => shard.length(task.size),
         };
-        Ok((address, body.read(length).await?))
+        Ok((address, body.read(BoundedBody::new(length)).await?))
     };
     let results = join_all(
         sources

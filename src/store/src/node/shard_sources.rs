@@ -2,12 +2,13 @@
 
 use std::future::ready;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Code;
 use zephyrfs_agent::Storage as _;
-use zephyrfs_api_client::shards::{BoundedBody, ShardPart, assemble};
+use zephyrfs_api_client::shards::{BoundedBody, READER_DELAY, ShardOffer, ShardPart, assemble};
 use zephyrfs_api_client::{NodeClient, NodeError, Visit};
 use zephyrfs_coding::{Fingerprinter, MAX_CHUNK, Shard};
 use zephyrfs_proto::coordinator as wire;
@@ -23,6 +24,9 @@ use crate::traffic::{Allowance, MeteredDownload};
 
 /// Bytes of chunks that are worked on at the same time. Each needs up to three times its size.
 const MEMORY: u32 = 12 << 20;
+
+/// Minimum time for which a task waits for a slow node. No client waits, and a further shard costs its node's traffic.
+const TASK_DELAY: Duration = Duration::from_secs(1);
 
 /// Limits the chunks in memory.
 #[derive(Debug)]
@@ -74,16 +78,15 @@ impl ShardBody {
         }
     }
 
-    pub(super) async fn read(self, length: u64) -> Result<Vec<u8>, NodeError> {
+    pub(super) async fn read(self, body: BoundedBody) -> Result<Vec<u8>, NodeError> {
         match self {
             Self::Local(bytes) => Ok(bytes),
-            Self::Remote(download) => read_bounded(*download, length).await,
+            Self::Remote(download) => read_bounded(*download, body).await,
         }
     }
 }
 
-async fn read_bounded(mut download: MeteredDownload, length: u64) -> Result<Vec<u8>, NodeError> {
-    let mut body = BoundedBody::new(length);
+async fn read_bounded(mut download: MeteredDownload, mut body: BoundedBody) -> Result<Vec<u8>, NodeError> {
     while let Some(part) = download.next().await?
         && body.add(&part)
     {}
@@ -115,6 +118,14 @@ impl Node {
                 Ok(None)
             }
             read => Ok(read.and_then(Result::ok)),
+        }
+    }
+
+    fn offer(&self, source: &Source, shard: Shard) -> ShardOffer {
+        ShardOffer {
+            shard,
+            distance: u8::from(source.node_id != self.id()),
+            expected: None,
         }
     }
 
@@ -190,7 +201,8 @@ impl Node {
         source: &Source,
         task: &Task,
     ) -> Result<Result<Option<Vec<u8>>, NodeError>, ChunkError> {
-        let downloaded = async { read_bounded(open(self, source, task).await?, task.size).await };
+        let downloaded =
+            async { read_bounded(open(self, source, task).await?, BoundedBody::new(task.size)).await };
         Ok(match downloaded.await {
             Ok(content) => {
                 Ok(blocking(move || id.is_hash(&blake3::hash(&content)).then_some(content)).await?)
@@ -214,8 +226,11 @@ impl Node {
         sources.sort_by_key(|(source, _)| source.node_id != self.id());
         self.traffic.wait_for_download().await;
         self.traffic.require(Allowance::Available)?;
-        let shards: Vec<_> = sources.iter().map(|(_, shard)| *shard).collect();
-        let open = |at: usize| {
+        let offers: Vec<_> = sources
+            .iter()
+            .map(|(source, shard)| self.offer(source, *shard))
+            .collect();
+        let open = |at: usize, buffer: BoundedBody| {
             let (source, shard) = sources[at];
             async move {
                 let body = self.open_shard(
@@ -224,16 +239,20 @@ impl Node {
                     ShardPart::Bytes,
                     reader(self, source, task),
                 );
-                Ok(Box::pin(body).await?.read(shard.length(task.size)))
+                Ok(Box::pin(body).await?.read(buffer))
             }
         };
-        let assembly = assemble((id.hash(), task.size), &shards, open).await?;
+        let assembly = assemble((id.hash(), task.size), &offers, TASK_DELAY, open).await?;
         let failed = assembly.failed.iter().map(|(at, error)| (sources[*at].0, error));
         failures.extend(failed.map(|(source, error)| note_failure(report, source, error)));
         for source in assembly.refuted.iter().map(|at| sources[*at].0) {
             tracing::warn!(chunk_id = %id, node_id = source.node_id, "A node has sent a false shard");
-            report.bad.push(source.node_id.clone());
-            report.refuted.push(source.node_id.clone());
+            // A report names nodes, so it can only refute the shard that counts, which is listed first.
+            let first = task.sources.iter().find(|other| other.node_id == source.node_id);
+            if first == Some(source) {
+                report.bad.push(source.node_id.clone());
+                report.refuted.push(source.node_id.clone());
+            }
         }
         if assembly.content.is_none() && failures.is_empty() {
             failures.push("the shards do not yield it".to_owned());
@@ -265,22 +284,22 @@ impl Node {
         readers.sort_by_cached_key(|(source, _)| (source.node_id != self.id(), shard_of(source)));
         Ok(async move {
             let memory = self.assembly_memory.reserve(size).await?;
-            let shards: Vec<_> = readers
+            let offers: Vec<_> = readers
                 .iter()
-                .filter_map(|(source, _)| shard_of(source))
+                .filter_map(|(source, _)| Some(self.offer(source, shard_of(source)?)))
                 .collect();
-            let open = |at: usize| {
+            let open = |at: usize, buffer: BoundedBody| {
                 let (source, client) = &readers[at];
-                let shard = shards[at];
+                let shard = offers[at].shard;
                 let body = self.open_shard(
                     (id, size),
                     (source, shard),
                     ShardPart::Bytes,
                     ready(Ok(client.clone().for_visit(visit))),
                 );
-                async move { Ok::<_, NodeError>(Box::pin(body).await?.read(shard.length(size))) }
+                async move { Ok::<_, NodeError>(Box::pin(body).await?.read(buffer)) }
             };
-            let assembly = assemble((id.hash(), size), &shards, open).await?;
+            let assembly = assemble((id.hash(), size), &offers, READER_DELAY, open).await?;
             let failures: Vec<_> = assembly
                 .failed
                 .iter()

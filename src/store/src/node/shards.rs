@@ -44,9 +44,16 @@ impl Node {
         let _lock = self.locks.lock(id).await;
         let before = self.inspect(id).await?.holding;
         // The coordinator's state may be older than this disk. The shard may be needed, and the new one may exist elsewhere.
-        if let Some(only) = before.filter(|only| !only.is_whole && only.shard != Some(shard)) {
-            return self.report(only).await;
+        let is_whole = before.as_ref().is_some_and(|before| before.is_whole);
+        let mut shards = Vec::new();
+        if let Some(only_shards) = before.filter(|_| !is_whole) {
+            if !only_shards.shards.contains(&shard) {
+                return self.report(only_shards).await;
+            }
+            shards = only_shards.shards;
         }
+        shards.retain(|other| *other != shard);
+        shards.insert(0, shard);
         let storing = self.on_disks(move |disks| {
             let mut new = disks.begin(name, Some((bytes.len() + Trailer::LENGTH) as u64))?;
             new.write(&bytes)?;
@@ -54,18 +61,18 @@ impl Node {
             new.finish(name)
         });
         storing.await??;
-        let is_whole = before.is_some_and(|before| before.is_whole);
         let holding = Holding {
             id,
             size,
             is_whole,
-            shard: Some(shard),
+            shards,
         };
         let held = wire::HeldChunk {
             is_new_shard: true,
-            ..holding.to_wire()
+            ..holding.into_wire()
         };
-        let reported = if has_other && self.delete_shards(id, Some(shard)).await? {
+        // Only a whole copy makes the other shards obsolete. Otherwise, that takes a verification and a cut.
+        let reported = if has_other && is_whole && self.delete_shards(id, Some(shard)).await? {
             self.confirmations.reduced(held).await
         } else {
             self.confirmations.confirm(held).await
@@ -102,7 +109,7 @@ impl Node {
                 id,
                 size,
                 is_whole: false,
-                shard: Some(shard),
+                shards: vec![shard],
             }),
             Some(Finding::Absent | Finding::Damaged) | None => {
                 self.needs_inventory.notify_one();
@@ -113,11 +120,16 @@ impl Node {
 
     /// Returns a shard of a chunk that has a file here, without reading it.
     pub(crate) async fn shard_of(&self, id: ChunkId) -> Result<Option<Shard>, ChunkError> {
+        Ok(self.shards_of(id).await?.first().copied())
+    }
+
+    /// Returns all such shards.
+    pub(super) async fn shards_of(&self, id: ChunkId) -> Result<Vec<Shard>, ChunkError> {
         if !self.disks.may_have_shards() {
-            return Ok(None);
+            return Ok(Vec::new());
         }
         let names = self.on_disks(move |disks| disks.shards_of(id)).await??;
-        Ok(names.first().and_then(|name| name.shard))
+        Ok(names.iter().filter_map(|name| name.shard).collect())
     }
 
     /// Deletes the shards of a chunk but one. Returns true if there were any. The caller has the lock.

@@ -249,7 +249,7 @@ pub(super) async fn is_present(node: &Node, source: &Source, id: ChunkId) -> Res
     if source.node_id == node.id()
         && let Some(shard) = shard_of(source)
     {
-        return Ok(node.shard_of(id).await.is_ok_and(|own| own == Some(shard)));
+        return Ok(node.shards_of(id).await.is_ok_and(|own| own.contains(&shard)));
     }
     let nodes = node.links().reader(&id.to_string(), source).await?;
     node.traffic.note_requests(1, Flow::default());

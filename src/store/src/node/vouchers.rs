@@ -50,7 +50,7 @@ impl Node {
             .vouch(self.id(), id.to_string(), size, registration)?;
         let reported = self
             .confirmations
-            .follow_voucher(Holding::whole(id, size).to_wire(), registration);
+            .follow_voucher(Holding::whole(id, size).into_wire(), registration);
         // This waits only for its place among the reports. The task waits for the answer.
         let reported = reported.await;
         let needs_inventory = Arc::clone(&self.needs_inventory);

@@ -703,10 +703,12 @@ fn record_inventory() -> impl Strategy<Value = Action> {
         prop_oneof![9 => Just(0_u8), 1 => Just(1)],
         any::<bool>(),
         prop_oneof![4 => Just(Form::Whole), 1 => shard().prop_map(Form::Split), 2 => shard().prop_map(Form::Shard)],
+        vec(shard(), 0..3),
     )
-        .prop_map(|(number, content, known, form)| HeldChunk {
+        .prop_map(|(number, content, known, form, further)| HeldChunk {
             form,
             is_new_shard: false,
+            further: further.into_iter().filter(|_| form != Form::Whole).collect(),
             chunk: if known { chunk(number) } else { chunk(number + 7) },
             hash: format!("{content:02x}").into(),
             size: ByteSize::new(0),

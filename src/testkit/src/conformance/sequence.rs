@@ -264,6 +264,7 @@ fn confirm_all(node: NodeId, size: Option<ByteSize>, model: &Model) -> Command {
         size: size.unwrap_or(row.size),
         form: Form::Whole,
         is_new_shard: false,
+        further: Default::default(),
     });
     Command::RecordInventory(RecordInventory {
         node,

@@ -4,7 +4,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_core::row::route::is_encrypted;
-use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, ZONE};
+use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, UPLOAD_RATE, ZONE};
 use zephyrfs_proto::coordinator::{
     BeginUploadsResponse, ChunkOnNode, GetFileInfoResponse, IssueTicketsRequest, IssueTicketsResponse,
 };
@@ -191,7 +191,7 @@ pub(super) async fn describe_nodes(
 fn for_reader(mut node: NodeRecord) -> NodeRecord {
     node.addresses.truncate(1);
     node.capabilities
-        .retain(|name, _| [CHUNKS_HTTP, REGION, ZONE].contains(&name.as_str()));
+        .retain(|name, _| [CHUNKS_HTTP, REGION, UPLOAD_RATE, ZONE].contains(&name.as_str()));
     NodeRecord {
         node_id: node.node_id,
         addresses: node.addresses,

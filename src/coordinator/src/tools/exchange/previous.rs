@@ -274,6 +274,7 @@ impl Converter {
                     node,
                     state: CopyState::Assigned,
                     form: Form::Whole,
+                    further: Default::default(),
                 });
             }
         }

@@ -25,6 +25,8 @@ fn held(chunk_id: &str, hash: &str) -> wire::HeldChunk {
         hash: format!("hash of {hash}"),
         size: 1_000,
         is_new_shard: false,
+        further_shards: Vec::new(),
+        shard_bytes: None,
         shard: String::new(),
     }
 }

@@ -182,6 +182,7 @@ async fn two_of_three(leader: &Leader, id: &str, count: usize) {
                 size: ByteSize::new(1_000),
                 form: Form::Whole,
                 is_new_shard: false,
+                further: Default::default(),
             });
         }
     }

@@ -49,6 +49,7 @@ impl VouchedCopy {
                 size: self.size,
                 form: Form::Whole,
                 is_new_shard: false,
+                further: Default::default(),
             }],
             missing: Vec::new(),
             removed: Vec::new(),

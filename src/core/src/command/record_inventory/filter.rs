@@ -77,6 +77,7 @@ mod tests {
                         size: ByteSize::new(100),
                         form: Form::Whole,
                         is_new_shard: false,
+                        further: Default::default(),
                     };
                     let command = RecordInventory {
                         node: node.into(),

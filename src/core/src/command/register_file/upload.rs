@@ -161,6 +161,7 @@ impl BeginUpload {
             node: id,
             state,
             form,
+            ..
         } in &row.replicas
         {
             let Some(node) = view.nodes.get(id).filter(|node| node.serves_reads()) else {

@@ -245,6 +245,7 @@ fn explain_returns_the_reason_of_each_filter() {
                 node: node.into(),
                 state,
                 form: Form::Whole,
+                further: Default::default(),
             })
             .into(),
         is_lost: false,

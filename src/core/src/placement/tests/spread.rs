@@ -211,6 +211,7 @@ fn explain_names_the_shared_failure_domain() {
                 node: node.into(),
                 state: CopyState::Stored,
                 form: Form::Whole,
+                further: Default::default(),
             })
             .collect(),
         is_lost: false,

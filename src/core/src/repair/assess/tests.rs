@@ -74,6 +74,7 @@ fn health_with(common: &NodeRow, copies: &[(CopyState, DesiredState, ObservedSta
             node: id,
             state: *state,
             form: Form::Whole,
+            further: Default::default(),
         });
     }
     let chunk = ChunkRow {

@@ -118,6 +118,9 @@ impl<N: NodeLookup> Planner<'_, N> {
             && self.spare_copy(id, row, &health.available, target).is_none();
         if !has_whole {
             let may_move = is_exact && !is_changing;
+            if may_move {
+                self.collect_further_shards(id, row, health, target);
+            }
             return ControlFlow::Break(
                 may_move
                     .then(|| self.plan_move(id, row, health.clone()))

@@ -11,6 +11,7 @@
 //! chunks have the same digest, one of them may not be recognized as missing.
 
 mod expected;
+mod sizes;
 mod slots;
 
 use std::sync::Arc;
@@ -22,15 +23,16 @@ use zephyrfs_core::command::{
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::evidence::missing_disk;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::row::{ChunkRow, CopyState, DiskEvidence, TaskKind};
+use zephyrfs_core::row::{CopyState, DiskEvidence, TaskKind};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_proto::inventory::{PARTS, PartDigest};
+use zephyrfs_proto::inventory::PartDigest;
 
 use super::{Copies, validate};
 use crate::base::{Base, InvalidField, NodeProcess, ServiceError, local_at, unexpected_response};
-use expected::{ExpectedChunks, MAX_CHUNKS, key_of, part_of_key};
+use expected::{ExpectedChunks, MAX_CHUNKS, key_of};
+use sizes::Digests;
 use slots::InventorySlot;
 
 pub(crate) use slots::InventorySlots;
@@ -44,7 +46,7 @@ pub struct Inventory {
     absent: ExpectedChunks,
     leaving: ExpectedChunks,
     /// Digests of the parts of `expected`. A part that the node has called equal is unknown from then on.
-    parts: Vec<PartDigest>,
+    digests: Digests,
     order: Option<ReportOrder>,
     /// Time at which the inventory began, by the engine's clock.
     began: Timestamp,
@@ -131,14 +133,14 @@ impl Copies {
             .map(|row| row.disk.since)
             .fold(self.base.now(), Timestamp::max);
         self.revoke_restored_deletions(&slot.node, &value).await?;
-        let ([expected, absent, leaving], parts) = self.chunks_by_state(&slot.node).await?;
+        let ([expected, absent, leaving], digests) = self.chunks_by_state(&slot.node).await?;
         Ok(Inventory {
             base: Arc::clone(&self.base),
             began,
             expected,
             absent,
             leaving,
-            parts,
+            digests,
             order,
             slot,
             taken: InventoryResult::default(),
@@ -187,17 +189,14 @@ impl Copies {
         Ok(())
     }
 
-    async fn chunks_by_state(
-        &self,
-        node: &NodeId,
-    ) -> Result<([ExpectedChunks; 3], Vec<PartDigest>), ServiceError> {
-        let mut parts = vec![PartDigest::EMPTY; PARTS];
+    async fn chunks_by_state(&self, node: &NodeId) -> Result<([ExpectedChunks; 3], Digests), ServiceError> {
+        let mut parts = Digests::new();
         let mut lists =
             [CopyState::Stored, CopyState::Missing, CopyState::Deleting].map(|state| (state, Vec::new()));
         let mut scan = self.base.scan_node(node, None);
         while let Some(items) = scan.next_page().await? {
             for (id, row) in &items {
-                add_to_part(&mut parts, node, id, row);
+                parts.add(node, id, row);
             }
             for (state, digests) in &mut lists {
                 let matching = items.iter().filter(|(_, row)| row.state_on(node) == Some(*state));
@@ -209,22 +208,6 @@ impl Copies {
             }
         }
         Ok((lists.map(|(_, digests)| ExpectedChunks::new(digests)), parts))
-    }
-}
-
-/// Adds a node's copy to the digest of its part. That part must be listed if a report of the copy could change a row.
-fn add_to_part(parts: &mut [PartDigest], node: &NodeId, id: &ChunkId, row: &ChunkRow) {
-    let part = &mut parts[usize::from(part_of_key(key_of(&id.public())))];
-    if id.is_previous() || !row.other_sizes.is_empty() {
-        *part = PartDigest::UNKNOWN;
-    } else if row.state_on(node) == Some(CopyState::Stored) {
-        let form = row.form_on(node).without_task();
-        if form.shard().is_none() {
-            part.add(id.as_str(), row.hash.as_str(), row.size.get());
-        }
-        if let Some(shard) = form.named_shard() {
-            part.add_shard(id.as_str(), &shard.to_string());
-        }
     }
 }
 
@@ -246,7 +229,12 @@ impl Inventory {
 
     /// Returns the digests of the copies that were stored on the node when the inventory began, by part.
     pub fn digests(&self) -> Vec<Vec<u8>> {
-        self.parts.iter().map(|part| part.to_bytes()).collect()
+        self.digests.parts.iter().map(|part| part.to_bytes()).collect()
+    }
+
+    /// Like [`Self::digests`], for the lengths of shards.
+    pub fn shard_digests(&self) -> Vec<Vec<u8>> {
+        self.digests.of_shards()
     }
 
     /// Counts the chunks of parts whose digests the node has found equal to its own as reported. Returns their number.
@@ -256,7 +244,7 @@ impl Inventory {
     pub fn take_same(&mut self, parts: &[u8]) -> Result<u64, ServiceError> {
         let mut chunks = 0;
         for &part in parts {
-            let digest = std::mem::replace(&mut self.parts[usize::from(part)], PartDigest::UNKNOWN);
+            let digest = std::mem::replace(&mut self.digests.parts[usize::from(part)], PartDigest::UNKNOWN);
             if digest == PartDigest::UNKNOWN {
                 let problem = format!("must not contain {part}, which has no digest or was named before");
                 return Err(InvalidField::new("same_parts", problem).into());
@@ -276,15 +264,16 @@ impl Inventory {
             let problem = format!("must be at most {MAX_CHUNKS} in one inventory");
             return Err(ServiceError::TooLarge(InvalidField::new("chunks", problem)));
         }
+        let shard_bytes: Vec<_> = chunks.iter().map(|chunk| chunk.shard_bytes).collect();
         let held = validate::held_chunks(&self.base.limits, chunks)?;
         self.taken.chunks += held.len() as u64;
-        for held in held.chunks(PAGE) {
+        for (held, shard_bytes) in held.chunks(PAGE).zip(shard_bytes.chunks(PAGE)) {
             for held in held {
                 self.expected.mark_reported(&held.chunk);
                 self.absent.mark_reported(&held.chunk);
             }
 
-            let changed = self.changed_chunks(held).await?;
+            let changed = self.changed_chunks(held, shard_bytes).await?;
             if !changed.is_empty() {
                 self.record(changed, Vec::new()).await?;
             }
@@ -388,21 +377,26 @@ impl Inventory {
     }
 
     /// Returns the chunks that differ from the recorded state. Unknown chunks are only included up to the limit.
-    async fn changed_chunks(&mut self, held: &[HeldChunk]) -> Result<Vec<HeldChunk>, ServiceError> {
-        let command = self.command(held.to_vec(), Vec::new());
+    async fn changed_chunks(
+        &mut self,
+        held: &[HeldChunk],
+        shard_bytes: &[Option<i64>],
+    ) -> Result<Vec<HeldChunk>, ServiceError> {
+        let recordable = validate::recordable(held.to_vec(), self.base.rules_context().version);
+        let command = self.command(recordable, Vec::new());
         let view: View = self
             .base
             .view("the chunks", command.reads(), local_at(self.index), None)
             .await?
             .value;
-        let resized = held.iter().filter(|held| {
+        let resized = held.iter().zip(shard_bytes).filter(|(held, bytes)| {
             view.chunks
                 .get(&held.chunk)
-                .is_some_and(|row| row.size != held.size && held.form.shard().is_none())
+                .is_some_and(|row| sizes::is_wrong(held, **bytes, row))
         });
         self.wrong_size.extend(
             resized
-                .map(|held| held.chunk.clone())
+                .map(|(held, _)| held.chunk.clone())
                 .take(PAGE - self.wrong_size.len()),
         );
         let mut changed = command.news(&view, &self.base.rules_context());

@@ -11,7 +11,6 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::TaskClass;
 use zephyrfs_core::row::{
     ChunkRow, ClusterRow, CopyState, DiskEvidence, Form, NodeRow, Shard, TaskKind, TaskReason, TaskRow,
-    strength_of,
 };
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, NodeMap, ReadSet, View};
@@ -322,7 +321,7 @@ fn sources(to: &NodeId, row: &ChunkRow, task: &TaskRow, view: &View) -> Vec<Sour
         copies.map(|(id, _)| id).collect()
     };
     let mut sources = matching(|copy| copy.is_source);
-    if strength_of(sources.iter().map(|id| shard_on(id))) == 0 {
+    if row.strength(|copy| sources.contains(&&copy.node)) == 0 {
         sources = matching(|copy| copy.is_source || copy.is_last_resort);
     }
     let first = sources.iter().position(|id| Some(*id) == task.source.as_ref());
@@ -331,8 +330,15 @@ fn sources(to: &NodeId, row: &ChunkRow, task: &TaskRow, view: &View) -> Vec<Sour
         sources.rotate_left((first.unwrap_or_default() + passed_over) % count);
     }
     let (whole, shards): (Vec<_>, Vec<_>) = sources.into_iter().partition(|id| shard_on(id).is_none());
-    let sources = whole.into_iter().take(MAX_SOURCES).chain(shards);
-    sources.filter_map(|id| source(id, shard_on(id), view)).collect()
+    let counted = whole.iter().take(MAX_SOURCES).chain(&shards);
+    let further = shards
+        .iter()
+        .flat_map(|&id| row.further_on(id).iter().map(move |shard| (id, Some(shard))));
+    counted
+        .map(|&id| (id, shard_on(id)))
+        .chain(further)
+        .filter_map(|(id, shard)| source(id, shard, view))
+        .collect()
 }
 
 fn source(id: &NodeId, shard: Option<Shard>, view: &View) -> Option<Source> {

@@ -3,8 +3,9 @@
 mod tasks;
 
 use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE, Verification};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
-use zephyrfs_core::row::{Cause, Form, Shard};
+use zephyrfs_core::row::{Cause, Form, Shard, ShardSet};
 use zephyrfs_proto::coordinator as wire;
 
 use crate::base::validate::{byte_size, invalid, node_ids, plain_text, quoted};
@@ -84,15 +85,33 @@ pub(crate) fn held_chunks(
             None => (hash.into(), Form::Whole),
         };
         let is_new_shard = chunk.is_new_shard && form != Form::Whole;
+        let mut further = ShardSet::EMPTY;
+        for name in &chunk.further_shards {
+            let Some(first) = form.named_shard() else {
+                return invalid(field("further_shards"), "must be empty unless `shard` is set");
+            };
+            further = further
+                .with(shard(&field("further_shards"), name)?)
+                .without(first);
+        }
         held.push(HeldChunk {
             chunk: id,
             hash,
             size,
             form,
             is_new_shard,
+            further,
         });
     }
     Ok(held)
+}
+
+/// Leaves out the further shards until the cluster's data version can record them. A later inventory reports them again.
+pub(crate) fn recordable(mut held: Vec<HeldChunk>, version: Version) -> Vec<HeldChunk> {
+    if version < Version::FURTHER_SHARDS {
+        held.iter_mut().for_each(|held| held.further = ShardSet::EMPTY);
+    }
+    held
 }
 
 fn shard(field: &str, name: &str) -> Result<Shard, ServiceError> {

@@ -202,7 +202,7 @@ fn counts(row: &ChunkRow, replica: &ChunkCopy, node: Option<&NodeRow>, health: &
         _ if health.counted.contains(&replica.node) => "expected",
         _ => "not counted",
     };
-    let form = describe_form(replica.state, replica.form).map(|form| format!(" ({form})"));
+    let form = describe_form(replica).map(|form| format!(" ({form})"));
     format!("{effect}: {}{}", copy.reason.as_str(), form.unwrap_or_default())
 }
 
@@ -343,6 +343,7 @@ mod tests {
                     node: "a".into(),
                     state,
                     form: Form::Whole,
+                    further: Default::default(),
                 }],
                 is_lost: false,
                 needs: Vec::new(),

@@ -4,7 +4,7 @@ use zephyrfs_core::NodeMap;
 use zephyrfs_core::copies::Layout;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{CodingObstacle, assess};
-use zephyrfs_core::row::{ChunkRow, CopyState, Form};
+use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form};
 
 use crate::health::Health;
 use crate::repair::brake_summary;
@@ -111,16 +111,25 @@ impl Health {
 }
 
 /// Says what a copy is, unless it is plainly whole.
-pub(super) fn describe_form(state: CopyState, form: Form) -> Option<String> {
-    Some(match form {
+pub(super) fn describe_form(copy: &ChunkCopy) -> Option<String> {
+    let form = match copy.form {
         Form::Whole => return None,
         Form::Splitting(shard) => format!("whole, and writing shard {shard} beside it"),
         Form::Split(shard) => format!("whole, with shard {shard} beside it"),
-        Form::Cutting(shard) => format!("shard {shard}, and deleting the whole copy beside it"),
+        Form::Cutting(shard) => format!("shard {shard}, and deleting the other files beside it"),
         Form::Shard(shard) => format!("shard {shard}"),
         Form::Growing(shard) => format!("shard {shard}, and fetching the whole chunk"),
         Form::Tidying(shard) => format!("whole, and deleting shard {shard} beside it"),
-        Form::Refuted(shard) if state == CopyState::Fetching => format!("shard {shard}, which was false"),
+        Form::Refuted(shard) if copy.state == CopyState::Fetching => {
+            format!("shard {shard}, which was false")
+        }
         Form::Refuted(shard) => format!("shard {shard}, which another node has found false"),
-    })
+    };
+    if copy.further.is_empty() {
+        return Some(form);
+    }
+    let further = Vec::from_iter(copy.further.iter().map(|shard| shard.to_string())).join(", ");
+    Some(format!(
+        "{form}; the node also has {further}, but counts only once"
+    ))
 }
