@@ -136,7 +136,7 @@ async fn cache_hides_no_file_from_another_cluster_or_key_and_may_be_broken() {
     for name in ["first.key", "second.key"] {
         let key = network.path(name);
         fs::write(&key, zephyrfs_client::EncryptionKey::generate().unwrap()).unwrap();
-        let options = ["--encryption-key", key.to_str().unwrap()];
+        let options = ["--encryption-key", key.to_str().unwrap(), "--allow-other-key"];
         assert_eq!(read_by_mirror(&network, &options).await, ["a", "b", "c"]);
         assert_eq!(read_by_mirror(&network, &options).await, NONE);
     }
