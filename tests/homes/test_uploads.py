@@ -1,6 +1,7 @@
 """The bytes that an upload sends through the client's uplink."""
 
 import os
+from pathlib import Path
 
 from cluster import Cluster
 from network import Server, at_home
@@ -60,6 +61,23 @@ def test_small_files_cross_a_slow_uplink_once(internet, cluster):
     # The first files go directly until the queue shows. Without forwarding, it is 3.2.
     assert ratio < 1.7
     ana.assert_reads("notes", notes)
+
+
+def test_unchanged_mirror_downloads_little(internet, cluster):
+    open_volunteers(cluster, "ben", "cat", "dan")
+    ana = User(cluster, Server(internet, "ana"))
+    folder = Path(ana.host.directory, "notes")
+    folder.mkdir()
+    for name, content in random_files(count=1_000, size=100).items():
+        (folder / name).write_bytes(content)
+    ana.run("file", "put", folder, "--durability=3")
+    line = ana.host.site.line
+    before = line.received_bytes
+    ana.run("file", "put", folder, "--delete")
+    per_file = (line.received_bytes - before) / 1_000
+    print(f"{per_file:.0f} bytes for each file")
+    # Without compression, it is more than 800.
+    assert per_file < 150
 
 
 def test_nodes_with_slower_uplinks_forward_little(internet, cluster):

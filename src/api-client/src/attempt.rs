@@ -1,9 +1,11 @@
 //! One attempt to send a request to one endpoint. If there is no response, the result says if the request may have
 //! arrived.
 
+use std::io::Read as _;
 use std::time::Duration;
 
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName};
+use flate2::read::GzDecoder;
+use reqwest::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName};
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
 
@@ -226,12 +228,29 @@ async fn read_body(response: &mut reqwest::Response, limit: Duration) -> Result<
     let mut body = Vec::new();
     while let Some(part) = response.chunk().await.map_err(broken)? {
         if body.len() + part.len() > MAX_BODY_BYTES {
-            let reason = format!("the response exceeds {} MiB", MAX_BODY_BYTES >> 20);
-            return Err(Failure::no_response(reason));
+            return Err(too_long());
         }
         body.extend_from_slice(&part);
     }
+    let encoding = response.headers().get(CONTENT_ENCODING);
+    if encoding.is_some_and(|encoding| encoding == "gzip") {
+        return decompress(&body);
+    }
     Ok(body)
+}
+
+fn decompress(compressed: &[u8]) -> Result<Vec<u8>, Failure> {
+    let mut body = Vec::new();
+    let mut decoder = GzDecoder::new(compressed).take(MAX_BODY_BYTES as u64 + 1);
+    match decoder.read_to_end(&mut body) {
+        Ok(length) if length > MAX_BODY_BYTES => Err(too_long()),
+        Ok(_) => Ok(body),
+        Err(error) => Err(Failure::no_response(format!("the response is damaged: {error}"))),
+    }
+}
+
+fn too_long() -> Failure {
+    Failure::no_response(format!("the response exceeds {} MiB", MAX_BODY_BYTES >> 20))
 }
 
 /// Formats a value of `Request-Timeout`. The coordinator does not accept zero.

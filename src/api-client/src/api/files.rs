@@ -1,6 +1,6 @@
 //! Routes for stored files, their history and their chunks.
 
-use reqwest::header::{HeaderValue, IF_MATCH, InvalidHeaderValue};
+use reqwest::header::{ACCEPT_ENCODING, HeaderValue, IF_MATCH, InvalidHeaderValue};
 use serde_json::Value;
 use zephyrfs_proto::coordinator::{
     DeletedFile, FileRecord, FileSummary, FindChunksRequest, FindChunksResponse, IssueTicketsRequest,
@@ -138,6 +138,10 @@ impl Api {
             .flag("skip_unknown", query.skip_unknown)
             .flag("with_sizes", query.with_sizes)
             .flag("with_copies", query.with_copies);
+        // A mirror reads all pages, often over a home line. For other callers, compression would only cost time.
+        if query.with_copies {
+            request = request.header(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+        }
         if !query.delimiter.is_empty() {
             request = request.query("delimiter", query.delimiter);
         }

@@ -10,6 +10,7 @@
 
 mod access;
 mod api_error;
+mod compression;
 mod cors;
 mod dto;
 mod fallback;

@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::middleware::from_fn;
 use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_proto::coordinator::{
     GetFileInfoResponse, GetFileVersionRequest, ListFolderRequest, ListFolderResponse,
@@ -11,6 +12,7 @@ use zephyrfs_service::{Limits, PageQuery};
 use super::lists::StagedPageParams;
 use crate::convert::Convert;
 use crate::rest::api_error::ApiError;
+use crate::rest::compression::compress;
 use crate::rest::dto::{ErrorBody, FileId, FilePrefix};
 use crate::rest::request::{FreshnessParams, FromQuery, Query, QueryPairs, ReadContext};
 use crate::rest::response::{ApiResult, respond, respond_or_reject};
@@ -20,6 +22,7 @@ use crate::saturate::to_i32;
 pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     OpenApiRouter::default()
         .routes(routes!(list))
+        .route_layer(from_fn(compress))
         .routes(routes!(version))
 }
 
