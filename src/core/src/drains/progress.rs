@@ -1,7 +1,7 @@
 //! Progress of a drain, and a check that it can finish.
 
 use crate::command::RecordInventory;
-use crate::copies::{NodeLiveness, NodeLookup, strength_by};
+use crate::copies::{Layout, NodeLiveness, NodeLookup, strength_by};
 use crate::id::NodeId;
 use crate::placement::{Candidate, Purpose};
 use crate::row::{
@@ -76,6 +76,19 @@ pub enum Shortfall {
         free: ByteSize,
         /// Space needed for the copies.
         needed: ByteSize,
+    },
+    /// Shards have no further node, and the whole copies that would replace them do not fit.
+    #[error(
+        "about {stuck} of its shards could not move, because {layout} needs {} other nodes with space, and there is no room for {} whole \
+         copies of each chunk instead",
+        layout.nodes(),
+        layout.strength
+    )]
+    NoRoomForShards {
+        /// Layout of the first such chunk.
+        layout: Layout,
+        /// Estimated size of these shards.
+        stuck: ByteSize,
     },
 }
 

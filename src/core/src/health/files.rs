@@ -233,6 +233,10 @@ pub(super) fn problems(facts: &Facts<'_>) -> Vec<Problem> {
         ProblemKind::PoorlySpread,
         counts.poorly_spread,
     ));
+    problems.push(Problem::of_chunks(
+        ProblemKind::RepairLacksRoom,
+        counts.lacking_room,
+    ));
     problems
 }
 

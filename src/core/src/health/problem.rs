@@ -63,6 +63,7 @@ problem_kinds! {
     HealthUnknown, "health_unknown", Warning;
     VersionsLost, "versions_lost", Warning;
     VersionsUnavailable, "versions_unavailable", Warning;
+    RepairLacksRoom, "repair_lacks_room", Warning;
     UnderReplicated, "under_replicated", Warning;
     PoorlySpread, "poorly_spread", Warning;
     RepairPaused, "repair_paused", Warning;

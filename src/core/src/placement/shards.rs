@@ -64,10 +64,18 @@ impl Topology {
             .map(|leaf| (&self.leaf(leaf).id, self.leaf(leaf).weight > 0))
     }
 
-    /// Returns true if a node can write a shard beside its whole copy. That may use the space for repair, because the cut frees more.
-    pub fn has_room_to_split(&self, id: &NodeId, shard_size: ByteSize) -> bool {
-        let fit = |leaf| self.leaf(leaf).headroom.fit(0, shard_size.get(), Purpose::Repair);
+    /// Returns true if a node can take `size` bytes for a purpose, after `taken` bytes.
+    pub fn fits(&self, id: &NodeId, taken: ByteSize, size: ByteSize, purpose: Purpose) -> bool {
+        let fit = |leaf| self.leaf(leaf).headroom.fit(taken.get(), size.get(), purpose);
         self.leaf_of(id).is_some_and(|leaf| fit(leaf) != Fit::No)
+    }
+
+    /// Returns true if a node can write a shard beside its whole copy, after `taken` bytes. That may use its last byte, because the cut
+    /// frees more.
+    pub fn has_room_to_split(&self, id: &NodeId, taken: ByteSize, shard_size: ByteSize) -> bool {
+        let left = |leaf| self.leaf(leaf).headroom.left(taken.get());
+        self.leaf_of(id)
+            .is_some_and(|leaf| left(leaf) >= shard_size.get())
     }
 
     /// Like [`Self::shared_domain`], for the copies of a chunk on these nodes. Its shards are also poorly spread if one domain takes

@@ -47,6 +47,8 @@ pub struct ChunkCounts {
     pub history_chunks: BTreeMap<Condition, u64>,
     /// Like `files`, for the versions with these chunks.
     pub versions: BTreeMap<Condition, u64>,
+    /// Under-replicated chunks with shards whose repair waits for room.
+    pub lacking_room: u64,
 }
 
 /// Pending work of one class.
@@ -67,6 +69,7 @@ pub struct ChunkSummary {
     copies: u8,
     pub(super) condition: Condition,
     pub(super) awaits_node: bool,
+    pub(super) lacks_room: bool,
     /// Spread of the readable copies; `None` unless the chunk belongs to a current file.
     pub(super) spread: Option<Spread>,
     pub(super) is_poorly_spread: bool,
@@ -87,6 +90,7 @@ impl ChunkSummary {
         copies: 0,
         condition: Condition::Unconfirmed,
         awaits_node: false,
+        lacks_room: false,
         spread: None,
         is_poorly_spread: false,
         may_be_readable: false,
@@ -129,6 +133,7 @@ impl ChunkCounts {
             (&mut self.poorly_spread, summary.is_poorly_spread),
             (&mut self.maybe_readable, summary.may_be_readable),
             (&mut self.awaiting_nodes, summary.awaits_node),
+            (&mut self.lacking_room, summary.lacks_room),
             (&mut self.unconfirmed, summary.condition == Condition::Unconfirmed),
             (
                 &mut self.without_source,
@@ -170,6 +175,7 @@ impl ChunkCounts {
             }
         }
         self.awaiting_nodes += other.awaiting_nodes;
+        self.lacking_room += other.lacking_room;
         self.without_source += other.without_source;
         self.unconfirmed += other.unconfirmed;
         for (copies, chunks) in &other.by_copies {

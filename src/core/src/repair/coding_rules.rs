@@ -3,7 +3,7 @@
 use super::RepairPolicy;
 use crate::copies::{Layout, NodeLookup};
 use crate::id::{ChunkId, NodeId, Stage};
-use crate::placement::{PlacementPolicy, Topology, steady_copies};
+use crate::placement::{PlacementPolicy, Purpose, Topology, steady_copies};
 use crate::row::{ChunkRow, Form, MAX_CODED_CHUNK, NodeRow, PARITY_SHARDS, Shard};
 use crate::units::{ByteSize, Millis, Timestamp};
 
@@ -46,7 +46,7 @@ pub enum CodingObstacle {
     #[error("node {0} has a copy and cannot hold shards; upgrade or drain it")]
     OldHolder(NodeId),
     /// Shards on nodes that sleep would often be unreadable.
-    #[error("node {0} has a copy and may sleep; shards need nodes that are always on")]
+    #[error("node {0} has a shard and may sleep; shards need nodes that are always on")]
     SleepingHolder(NodeId),
     /// A node with a whole copy takes no tasks.
     #[error("node {0} has a copy, and is in maintenance, short of traffic, or in doubt")]
@@ -86,6 +86,12 @@ pub struct CodingRules {
 /// Returns true if a node may get new shards, provided that it has space.
 pub fn can_take_shards(node: &NodeRow) -> bool {
     node.handles_shards() && node.accepts_copies() && !node.terms.may_sleep()
+}
+
+/// Returns the `holders` that keep their part of a chunk through a conversion. A node that may sleep gives its whole copy up instead.
+pub(super) fn staying_holders(row: &ChunkRow, holders: &[NodeId], topology: &Topology) -> Vec<NodeId> {
+    let stays = |id: &&NodeId| !topology.may_sleep(id) || row.form_on(id).shard().is_some();
+    holders.iter().filter(stays).cloned().collect()
 }
 
 impl CodingRules {
@@ -158,10 +164,11 @@ impl CodingRules {
         if left.get() > 0 {
             return Err(CodingObstacle::Young { left });
         }
-        for id in holders {
+        let holders = staying_holders(row, holders, topology);
+        for id in &holders {
             // Its tasks would fail, and its backoff would then delay repair.
             let lacks_space = row.form_on(id) == Form::Whole
-                && !topology.has_room_to_split(id, Shard::size(layout.data, row.size));
+                && !topology.has_room_to_split(id, ByteSize::ZERO, Shard::file_size(layout.data, row.size));
             match nodes.node(id) {
                 Some(node) if !node.handles_shards() => return Err(CodingObstacle::OldHolder(id.clone())),
                 Some(node) if node.terms.may_sleep() => {
@@ -177,8 +184,11 @@ impl CodingRules {
         }
         // The further nodes are free to choose only until the chunk has all of them.
         let is_complete = holders.len() >= layout.nodes();
-        let is_usable = |id: &NodeId, has_space: bool| {
-            holders.contains(id) || !is_complete && has_space && nodes.node(id).is_some_and(can_take_shards)
+        let room = Shard::room(layout.data, row.size);
+        let has_room = |id: &NodeId| topology.fits(id, ByteSize::ZERO, room, Purpose::Shard);
+        let is_usable = |id: &NodeId, _| {
+            holders.contains(id)
+                || !is_complete && has_room(id) && nodes.node(id).is_some_and(can_take_shards)
         };
         layout.check_nodes(topology, placement, is_usable)?;
         layout.check_spread(holders.len(), topology, placement, |id, _| holders.contains(id))
@@ -237,7 +247,7 @@ mod tests {
     use crate::units::{ByteSize, Millis};
 
     #[test]
-    fn holder_that_is_full_for_uploads_splits_its_copy_until_it_is_full_for_repair() {
+    fn holder_splits_its_copy_as_long_as_the_shard_fits() {
         let rules = CodingRules {
             min_size: ByteSize::ZERO,
             min_age: Millis::new(0),
@@ -248,8 +258,12 @@ mod tests {
         let placement = PlacementPolicy {
             geographic_spread: false,
         };
-        for (percent, expected) in [(92, Ok(())), (96, Err(CodingObstacle::FullHolder("a".into())))] {
-            let stores = [store("a").filled(percent), store("b"), store("c")];
+        for (percent, expected) in [
+            (92, Ok(())),
+            (99, Ok(())),
+            (100, Err(CodingObstacle::FullHolder("a".into()))),
+        ] {
+            let stores = [store("a").filled(percent), store("b"), store("c").filled(96)];
             let nodes = node_map(stores.map(|node| node.capability("shards", "1")));
             let checked = rules.check_conversion(
                 (&row, &holders),

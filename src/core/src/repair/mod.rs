@@ -51,7 +51,9 @@ pub use health_counts::HealthCounts;
 pub use memory::RepairMemory;
 pub use open_tasks::{OpenTasks, SlowNodes, TaskAction, could_fetch};
 pub use pace::CongestionWindow;
-pub use plan::{Finding, RepairPlan, RepairRound, awaits_upload, has_lost_disk, plan};
+pub use plan::{
+    DrainRehearsal, Finding, LackOfRoom, RepairPlan, RepairRound, awaits_upload, has_lost_disk, plan,
+};
 pub use rebalance::Imbalance;
 pub use replacement::{PageVerdict, ReplacementCheck, ReplacementChecks};
 pub use workload::{TaskLimits, Workload};

@@ -5,11 +5,16 @@
 
 mod coding;
 mod further_shards;
+#[cfg(test)]
+mod outage_tests;
+mod rehearsal;
+mod remedy;
 mod targets;
 #[cfg(test)]
 mod tests;
 mod trim;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
@@ -20,9 +25,13 @@ use super::{
 use crate::command::{CopyPlan, TrimPlan, VerificationPlan};
 use crate::copies::{Condition, Layout, NodeLookup, Reason, Standing, drains_verifiable_copy, readable_on};
 use crate::id::{ChunkId, NodeId, Stage, digest};
-use crate::placement::{self, Topology};
-use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeRow, TaskReason};
+use crate::placement::{self, Purpose, Topology};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeRow, Shard, TaskReason};
 use crate::units::{ByteSize, Millis, Timestamp};
+use remedy::{Network, is_draining};
+
+pub use rehearsal::DrainRehearsal;
+pub use remedy::LackOfRoom;
 
 /// Input for planning a page.
 pub struct RepairRound<'a, N> {
@@ -129,6 +138,8 @@ struct ChunkToCopy<'a> {
     over_http: bool,
     /// What the copies are to be.
     piece: Piece,
+    /// Decides how far they may fill a node.
+    purpose: Purpose,
 }
 
 /// The kind of a new copy.
@@ -153,17 +164,36 @@ impl Piece {
     fn size(self, chunk: ByteSize) -> ByteSize {
         Layout::new(1, self.data_shards().unwrap_or(1)).copy_size(chunk)
     }
+
+    /// Returns the free space that a node needs to take this piece. If the chunk is to have shards, room for one more must remain, or
+    /// the node could never split a whole copy again.
+    fn room(self, row: &ChunkRow, purpose: Purpose) -> ByteSize {
+        match (self, purpose) {
+            (Self::Shard(data), Purpose::LastShard) => Shard::file_size(data, row.size),
+            (Self::Shard(data), _) => Shard::room(data, row.size),
+            (Self::Whole, Purpose::Repair) if row.data_shards() > 1 => {
+                row.size.plus(Shard::file_size(row.data_shards(), row.size))
+            }
+            _ => row.size,
+        }
+    }
 }
 
 impl ChunkToCopy<'_> {
     /// Chunks with the same key choose among the same nodes. The most urgent ones come first.
-    fn key(&self) -> (TaskClass, TaskReason, bool, bool) {
+    fn key(&self) -> (TaskClass, TaskReason, Purpose, bool, bool) {
         (
             self.reason.into(),
             self.reason,
+            self.purpose,
             self.over_http,
             self.piece.data_shards().is_some(),
         )
+    }
+
+    /// Returns true if some of the copies would only take space without the others.
+    fn needs_all_copies(&self) -> bool {
+        self.piece == Piece::Grown || self.reason == TaskReason::Coding
     }
 }
 
@@ -180,6 +210,7 @@ pub fn plan<N: NodeLookup>(
         workload,
         memory,
         imbalance,
+        promised: Cow::Borrowed(round.promised),
         plan: RepairPlan::default(),
         finding: Finding::NONE,
     };
@@ -208,11 +239,21 @@ fn queue_class(reason: TaskReason) -> TaskClass {
     }
 }
 
+/// A last copy may go to a node that has flapped.
+fn purpose_of(reason: TaskReason) -> Purpose {
+    match TaskClass::from(reason) {
+        TaskClass::LastCopy => Purpose::LastCopy,
+        _ => Purpose::Repair,
+    }
+}
+
 struct Planner<'a, N> {
     round: &'a RepairRound<'a, N>,
     workload: &'a mut Workload,
     memory: &'a mut RepairMemory,
     imbalance: &'a mut Imbalance,
+    /// Space reserved on nodes since the topology was built, including this page's copies.
+    promised: Cow<'a, BTreeMap<NodeId, ByteSize>>,
     plan: RepairPlan,
     /// Finding for the current chunk.
     finding: Finding,
@@ -274,11 +315,12 @@ impl<N: NodeLookup> Planner<'_, N> {
             }
         }
         if health.missing > 0 && row.has_shards() {
-            return Some(self.restore_strength(id, row, health, target));
+            return self.restore_strength(id, row, &health, target);
         }
         if health.missing > 0 {
             return Some(ChunkToCopy {
                 piece: Piece::Whole,
+                purpose: purpose_of(health.reason),
                 id,
                 row,
                 reason: health.reason,
@@ -326,6 +368,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             id,
             row,
             reason: TaskReason::Extra,
+            purpose: Purpose::Repair,
             piece: Piece::Whole,
             kept: health.counted.clone(),
             missing,
@@ -391,6 +434,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                 .form_on(&from)
                 .shard()
                 .map_or(Piece::Whole, |shard| Piece::Shard(shard.data)),
+            purpose: Purpose::Repair,
             replaces: Some(from),
         })
     }
@@ -482,10 +526,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                 condition.is_unreadable() && Standing::of_copies(row, nodes).any(may_be_on_disk);
         }
         let wanted = row.wanted(self.round.policy.wanted);
-        let mut holders = row
-            .nodes_in(CopyState::Stored)
-            .filter_map(|id| self.round.nodes.node(id));
-        if available < wanted && holders.any(|node| node.drain().is_some()) {
+        if available < wanted && is_draining(row, self.round.nodes) {
             summary.drain_needs = Some(u8::try_from(wanted).unwrap_or(u8::MAX));
         }
         if !row.was_stored() {
@@ -509,6 +550,15 @@ impl<N: NodeLookup> Planner<'_, N> {
             summary.set_pending(health.reason.into(), bytes, Some(since));
         } else if health.waits_until.is_some() {
             summary.awaits_node = true;
+        }
+    }
+
+    fn network(&self) -> Network<'_, N> {
+        Network {
+            nodes: self.round.nodes,
+            topology: self.round.topology,
+            placement: self.round.placement,
+            promised: &self.promised,
         }
     }
 

@@ -19,6 +19,9 @@ pub const MAX_CODED_CHUNK: ByteSize = ByteSize::new(32 << 20);
 /// The length of a shard is a multiple of this.
 const BLOCK: u64 = 64;
 
+/// Bytes that follow a shard in its file.
+const TRAILER: ByteSize = ByteSize::new(40);
+
 /// One shard of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Shard {
@@ -48,6 +51,17 @@ impl Shard {
     pub fn size(data: u8, chunk: ByteSize) -> ByteSize {
         let blocks = chunk.get().div_ceil(BLOCK * u64::from(data.max(1)));
         ByteSize::new(blocks.max(1).saturating_mul(BLOCK))
+    }
+
+    /// Like [`Self::size`], for the file on a node's disk.
+    pub fn file_size(data: u8, chunk: ByteSize) -> ByteSize {
+        Self::size(data, chunk).plus(TRAILER)
+    }
+
+    /// Returns the free space that a node needs to take a shard. It must stay able to write another one beside a whole copy.
+    pub fn room(data: u8, chunk: ByteSize) -> ByteSize {
+        let file_size = Self::file_size(data, chunk);
+        file_size.plus(file_size)
     }
 }
 

@@ -7,7 +7,7 @@ use zephyrfs_core::drains::{DrainProgress, check_room, is_missing_copy, progress
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::assess;
+use zephyrfs_core::repair::{DrainRehearsal, assess};
 use zephyrfs_core::row::{AfterDrain, ChunkRow, CopyState, DesiredState, Drain, NodeRow, NodeStatus, Usage};
 use zephyrfs_core::units::{AppliedIndex, ByteSize};
 use zephyrfs_core::{NodeMap, ReadSet, Rejection, View};
@@ -26,6 +26,9 @@ const PAGE: usize = 1_000;
 
 /// Maximum number of pages that are read for a sample.
 const SAMPLED_PAGES: usize = 20;
+
+/// Number of pages with which a drain is rehearsed before it begins.
+const REHEARSED_PAGES: usize = 2;
 
 /// Number of remaining chunks that are checked before the end of a drain is estimated.
 const SAMPLED_CHUNKS: usize = 10;
@@ -217,13 +220,29 @@ impl Drains {
                 other.unfit = None;
             }
         }
-        check_room(usage(node), &others, leaving, others_needed).map_err(|shortfall| {
-            ServiceError::DrainRefused {
-                node: node.clone(),
-                shortfall,
-                index: view.index,
-            }
-        })
+        let refusal = |shortfall| ServiceError::DrainRefused {
+            node: node.clone(),
+            shortfall,
+            index: view.index,
+        };
+        check_room(usage(node), &others, leaving, others_needed).map_err(refusal)?;
+
+        let mut sample = Vec::new();
+        let mut scan = self.base.scan_node(node, deadline).at_most(REHEARSED_PAGES);
+        while let Some(page) = scan.next_page().await? {
+            sample.extend(page);
+        }
+        let rehearsal = DrainRehearsal {
+            node,
+            used: usage(node).bytes,
+            nodes: &*node_map,
+            others: &others,
+            policy: &self.base.repair_policy(),
+            placement: self.base.settings().placement(),
+            coding: self.base.coding_rules(),
+            now: self.base.now(),
+        };
+        rehearsal.check(&sample).map_err(refusal)
     }
 
     /// Returns the highest desired number of copies in a sample of a node's stored chunks; `None` if no file needs them.

@@ -6,7 +6,7 @@ use zephyrfs_core::copies::Condition;
 use zephyrfs_core::health::first_names;
 use zephyrfs_core::id::ChunkId;
 use zephyrfs_core::placement::{Purpose, explain};
-use zephyrfs_core::repair::{Brake, ChunkHealth};
+use zephyrfs_core::repair::{Brake, ChunkHealth, LackOfRoom};
 use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form, TaskReason};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{NodeMap, ReadSet};
@@ -116,6 +116,20 @@ impl Repairer {
         if health.missing == 0 {
             return Ok(Wait::HeldUp(awaited_copy(row, health, self.base.now())));
         }
+        if row.has_shards() {
+            let policy = self.base.repair_policy();
+            let target = self
+                .base
+                .coding_rules()
+                .target(id, row, &node_map.topology, &policy);
+            let placement = self.base.settings().placement();
+            return Ok(
+                match LackOfRoom::of((id, row), health, target, node_map, placement) {
+                    Some(lack) => Wait::HeldUp(lack.to_string()),
+                    None => Wait::InProgress("queued for repair".to_owned()),
+                },
+            );
+        }
         let explained = explain(
             row,
             &node_map.candidates,
@@ -127,13 +141,7 @@ impl Repairer {
                 Purpose::Repair
             },
         );
-        // Without a further node, shards grow into whole copies.
-        let can_grow = row.nodes_in(CopyState::Stored).any(|node| {
-            row.form_on(node).shard().is_some()
-                && node_map.is_active(node)
-                && !node_map.is_full(node, row.size)
-        });
-        if can_grow || explained.iter().any(|(_, verdict)| verdict.is_ok()) {
+        if explained.iter().any(|(_, verdict)| verdict.is_ok()) {
             return Ok(Wait::InProgress("queued for repair".to_owned()));
         }
         let mut reasons: Vec<String> = explained

@@ -14,6 +14,7 @@ mod renames;
 mod room;
 mod scene;
 mod scripted;
+mod shard_outages;
 mod shards;
 mod traffic;
 mod volunteers;

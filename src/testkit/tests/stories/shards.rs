@@ -113,6 +113,11 @@ fn rules_and_format_agree_about_shards() {
         for size in [0, 1, 255, 256, 257, 1_000_003, zephyrfs_coding::MAX_CHUNK] {
             let expected = row::Shard::size(rule.data, ByteSize::new(size));
             assert_eq!(format.length(size), expected.get());
+            let file_size = row::Shard::file_size(rule.data, ByteSize::new(size));
+            assert_eq!(
+                file_size.minus(expected).get(),
+                zephyrfs_coding::Trailer::LENGTH as u64
+            );
         }
     }
 }

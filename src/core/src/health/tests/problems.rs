@@ -60,6 +60,10 @@ fn rows_of_files() -> Vec<Row> {
             ["under_replicated, 5: Chunks stay under-replicated: 5 in at least 2 files"],
         ),
         row(
+            healthy().counts(|counts| counts.lacking_room = 3),
+            ["repair_lacks_room, 3: Coded chunks lack shards, and their repair waits for room: 3"],
+        ),
+        row(
             healthy().counts(|counts| counts.poorly_spread = 7),
             ["poorly_spread, 7: Chunks have their copies in too few failure domains: 7"],
         ),

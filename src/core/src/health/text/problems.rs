@@ -123,6 +123,7 @@ impl ProblemKind {
             Self::HistoryTakesSpace => "Earlier versions take space that new files need",
             Self::HistoryBudgetFull => "Folders have nearly used up their history budget",
             Self::SharedHistoryFull => "The folders without a quota have nearly used up their history budget",
+            Self::RepairLacksRoom => "Coded chunks lack shards, and their repair waits for room",
             Self::UnderReplicated => "Chunks stay under-replicated",
             Self::PoorlySpread => "Chunks have their copies in too few failure domains",
             Self::RepairPaused => "Repair is paused",
@@ -221,6 +222,10 @@ impl ProblemKind {
             Self::HistoryBudgetFull | Self::SharedHistoryFull => {
                 "Writes beyond it are refused. Free a folder's history with `coordinator file purge FOLDER/`, or \
                  give it more room with `coordinator policy set FOLDER/ --history-budget SIZE`."
+            }
+            Self::RepairLacksRoom => {
+                "No further node can take their shards, and whole copies would fill the others. Bring missing nodes \
+                 back, or add a node. `coordinator fsck --unhealthy` lists the files."
             }
             Self::UnderReplicated => {
                 "See `coordinator fsck --unhealthy` and `coordinator why file ID`. Failed uploads count \

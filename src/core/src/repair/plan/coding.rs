@@ -4,82 +4,44 @@
 //!   node decodes all of them, and its result cuts the whole copies.
 //! - **Back:** shards grow until there are enough whole copies. Another node reads these, and its result deletes the other shards.
 //!   A change of the data shards goes this way too.
+//!
+//! Each step gets all its copies or none. Otherwise, chunks on full nodes could each hold the space that another one waits for.
 
 use std::ops::ControlFlow;
 
+use super::remedy::{is_draining, shard_helps};
 use super::targets::terms_of;
 use super::{ChunkToCopy, Piece, Planner, RepairRound};
 use crate::copies::{Layout, NodeLookup};
 use crate::id::{ChunkId, NodeId};
+use crate::placement::Purpose;
+use crate::repair::coding_rules::staying_holders;
 use crate::repair::{ChunkHealth, CodingObstacle, TaskClass, can_take_shards};
-use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, TaskReason};
+use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, Shard, TaskReason};
 
 /// `Continue` if the chunk is planned like any with whole copies; otherwise the further copies that it needs.
 type Step<'a> = ControlFlow<Option<ChunkToCopy<'a>>>;
 
 impl<N: NodeLookup> Planner<'_, N> {
-    /// Returns the copies that give a chunk with shards its strength back.
-    ///
-    /// That is a further shard where one adds to the strength, and otherwise a whole copy. Shards grow if there is no further node, or
-    /// if one failure domain would get too many of them.
+    /// Returns the copies that make a weak chunk with shards stronger; `None` if it has to wait for room.
     pub(super) fn restore_strength<'a>(
-        &self,
+        &mut self,
         id: &'a ChunkId,
         row: &'a ChunkRow,
-        health: ChunkHealth,
+        health: &ChunkHealth,
         target: Layout,
-    ) -> ChunkToCopy<'a> {
-        let counted = || copies_on(row, &health.counted);
-        let shards = counted().filter_map(ChunkCopy::planned_shard);
-        let mut indexes: Vec<_> = shards.filter(|shard| shard.data == target.data).collect();
-        indexes.sort_unstable();
-        indexes.dedup();
-        let shard_helps = target.is_coded() && indexes.len() + 1 >= usize::from(target.data);
-        let is_usable = |id: &NodeId, has_space: bool| {
-            health.counted.contains(id) || has_space && self.round.nodes.node(id).is_some_and(can_take_shards)
-        };
-        let checked = target.check_nodes(self.round.topology, self.round.placement, is_usable);
-        let would_crowd = target.is_coded() && matches!(checked, Err(CodingObstacle::Spread { .. }));
-        let piece = if !would_crowd && shard_helps && self.has_further_node(row, true) {
-            Piece::Shard(target.data)
-        } else if !would_crowd && self.has_further_node(row, false) {
-            Piece::Whole
-        } else {
-            return ChunkToCopy {
-                missing: health.missing,
-                ..whole_copies(id, row, &health, health.reason)
-            };
-        };
-        ChunkToCopy {
-            id,
-            row,
-            reason: health.reason,
-            kept: health.counted,
-            missing: health.missing,
-            replaces: None,
-            over_http: true,
-            piece,
-        }
-    }
-
-    /// Returns true if a node without a copy of the chunk has space for a shard, or for a whole copy.
-    fn has_further_node(&self, row: &ChunkRow, for_shard: bool) -> bool {
-        let is_free = |id: &NodeId| match row.copy_on(id) {
-            Some(copy) => {
-                copy.state == CopyState::Missing && (for_shard || !matches!(copy.form, Form::Refuted(_)))
+    ) -> Option<ChunkToCopy<'a>> {
+        let is_draining = is_draining(row, self.round.nodes);
+        let remedy = self.network().remedy((id, row), health, target, is_draining);
+        if remedy.is_err() {
+            // Free space has no event.
+            self.finding.has_work = true;
+            self.finding.summary.lacks_room = true;
+            if is_draining {
+                self.finding.summary.drain_needs = Some(u8::try_from(target.nodes()).unwrap_or(u8::MAX));
             }
-            None => true,
-        };
-        self.round.topology.nodes_with_space().any(|(id, has_space)| {
-            let node = self.round.nodes.node(id).filter(|_| has_space && is_free(id));
-            node.is_some_and(|node| {
-                if for_shard {
-                    can_take_shards(node)
-                } else {
-                    node.kind().fetches_over_http()
-                }
-            })
-        })
+        }
+        remedy.ok()
     }
 
     /// Takes the next step towards the `target` of a chunk that lacks no strength.
@@ -111,7 +73,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             .any(|shard| shard.data != target.data);
         // A node may have returned with a shard of an earlier layout, which is only surplus.
         if !target.is_coded() || has_other_shards && !has_shards_for(row, &health.available, target) {
-            return self.revert(id, row, health, is_changing);
+            return self.revert(id, row, health, Purpose::Repair, is_changing);
         }
         let has_whole = copies().any(|copy| copy.form.shard().is_none());
         let is_exact = health.counted.len() == health.available.len()
@@ -127,7 +89,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                     .flatten(),
             );
         }
-        if !is_exact || !row.has_shards() && health.available.len() > target.strength {
+        if !is_exact {
             return wait;
         }
         let RepairRound {
@@ -145,34 +107,51 @@ impl<N: NodeLookup> Planner<'_, N> {
             placement,
             now,
         ) {
-            return self.give_way(id, row, health, &obstacle, is_changing);
+            return self.give_way((id, row), health, target, &obstacle, is_changing);
         }
         self.note_conversion(row);
+        let staying = staying_holders(row, &health.available, topology);
         let missing = target.nodes().saturating_sub(health.counted.len());
         if missing > 0 {
             return ControlFlow::Break(Some(ChunkToCopy {
                 id,
                 row,
                 reason: TaskReason::Coding,
-                kept: health.counted.clone(),
+                kept: staying,
                 missing,
                 replaces: None,
                 over_http: true,
                 piece: Piece::Shard(target.data),
+                purpose: Purpose::Shard,
             }));
         }
+        if let Some(sleeper) = health.available.iter().find(|node| !staying.contains(node)) {
+            if is_changing {
+                return ControlFlow::Break(None);
+            }
+            return ControlFlow::Break(self.give_up_whole_copy((id, row), health, target, sleeper));
+        }
         let mut split = Vec::new();
+        let mut to_split = Vec::new();
         for copy in copies() {
             let is_unique = |shard| {
                 copies().all(|other| other.node == copy.node || other.form.named_shard() != Some(shard))
             };
             match copy.form {
                 Form::Split(shard) if shard.data == target.data && is_unique(shard) => split.push(&copy.node),
-                Form::Whole | Form::Split(_) => {
-                    self.change_form(id, row, &copy.node, Piece::Shard(target.data))
-                }
+                Form::Whole | Form::Split(_) => to_split.push(copy.node.clone()),
                 _ => {}
             }
+        }
+        let shard_size = Shard::file_size(target.data, row.size);
+        let has_room = |node: &NodeId| {
+            let taken = self.promised.get(node).copied().unwrap_or_default();
+            row.form_on(node) != Form::Whole || topology.has_room_to_split(node, taken, shard_size)
+        };
+        if to_split.iter().all(has_room) {
+            self.change_forms((id, row), &to_split, Piece::Shard(target.data));
+        } else {
+            self.finding.has_work = true;
         }
         let whole = copies().filter(|copy| copy.form.shard().is_none()).count();
         if let Some(first) = split.first().filter(|_| split.len() == whole && !is_changing) {
@@ -181,40 +160,102 @@ impl<N: NodeLookup> Planner<'_, N> {
         ControlFlow::Break(None)
     }
 
+    /// Gets rid of a whole copy that its node cannot split. Returns the shard that has to take its place first, if there is room for one.
+    fn give_up_whole_copy<'a>(
+        &mut self,
+        (id, row): (&'a ChunkId, &'a ChunkRow),
+        health: &ChunkHealth,
+        target: Layout,
+        holder: &NodeId,
+    ) -> Option<ChunkToCopy<'a>> {
+        self.finding.has_work = true;
+        let mut others = health.available.clone();
+        others.retain(|node| node != holder);
+        if row.strength_on(&others) >= target.strength {
+            self.drop_copy(id, row, holder, TaskReason::Surplus);
+            return None;
+        }
+        let helps = shard_helps(row, &others, target);
+        let shard = ChunkToCopy {
+            id,
+            row,
+            reason: TaskReason::Misplaced,
+            kept: staying_holders(row, &others, self.round.topology),
+            missing: 1,
+            replaces: Some(holder.clone()),
+            over_http: true,
+            piece: Piece::Shard(target.data),
+            purpose: Purpose::Shard,
+        };
+        (helps && self.network().has_targets(&shard, 1)).then_some(shard)
+    }
+
     /// Handles a chunk whose conversion cannot go on.
     fn give_way<'a>(
         &mut self,
-        id: &'a ChunkId,
-        row: &'a ChunkRow,
+        (id, row): (&'a ChunkId, &'a ChunkRow),
         health: &ChunkHealth,
+        target: Layout,
         obstacle: &CodingObstacle,
         is_changing: bool,
     ) -> Step<'a> {
+        let lacks_space = self.is_lack_of_space(obstacle, target);
+        let is_young = matches!(obstacle, CodingObstacle::Young { .. });
+        if (lacks_space || is_young) && !self.finding.has_work && self.finding.summary.pending.is_none() {
+            self.finding.class = TaskClass::Coding;
+        }
+        // Other conversions may free the space, and that has no event.
+        self.finding.has_work |= lacks_space;
         if let CodingObstacle::Young { left } = obstacle {
             self.note_due(Some(self.round.now.plus(*left)));
-            if !self.finding.has_work && self.finding.summary.pending.is_none() {
-                self.finding.class = TaskClass::Coding;
-            }
         }
         if !row.has_shards() {
             return ControlFlow::Continue(());
         }
-        if is_changing
-            || matches!(
-                obstacle,
-                CodingObstacle::BusyHolder(_) | CodingObstacle::FullHolder(_)
-            )
-        {
+        if is_changing || matches!(obstacle, CodingObstacle::BusyHolder(_)) {
             return ControlFlow::Break(None);
+        }
+        if let CodingObstacle::FullHolder(holder) = obstacle {
+            // Shards beside the other whole copies hold the room that further chunks need to finish.
+            if self.tidy((id, row), health) {
+                return ControlFlow::Break(None);
+            }
+            return ControlFlow::Break(self.give_up_whole_copy((id, row), health, target, holder));
         }
         // Shards that add nothing would only take space, and crowded ones are less safe than whole copies.
         let whole = row.strength(|copy| copy.form.shard().is_none() && health.available.contains(&copy.node));
         if whole >= row.wanted(self.round.policy.wanted) || matches!(obstacle, CodingObstacle::Spread { .. })
         {
-            self.revert(id, row, health, is_changing)
+            self.revert(id, row, health, Purpose::Growth, is_changing)
         } else {
             ControlFlow::Break(None)
         }
+    }
+
+    /// Returns true if free space alone would end an obstacle.
+    fn is_lack_of_space(&self, obstacle: &CodingObstacle, target: Layout) -> bool {
+        let RepairRound {
+            nodes,
+            topology,
+            placement,
+            ..
+        } = *self.round;
+        let is_able = |id: &NodeId, _| nodes.node(id).is_some_and(can_take_shards);
+        match obstacle {
+            CodingObstacle::FullHolder(_) => true,
+            CodingObstacle::TooFewNodes { .. } | CodingObstacle::Spread { .. } => {
+                target.check_nodes(topology, placement, is_able).is_ok()
+            }
+            _ => false,
+        }
+    }
+
+    /// Deletes the shards beside whole copies. Returns true if there are any.
+    fn tidy(&mut self, (id, row): (&ChunkId, &ChunkRow), health: &ChunkHealth) -> bool {
+        let split = copies_on(row, &health.available).filter(|copy| matches!(copy.form, Form::Split(_)));
+        let nodes: Vec<_> = split.map(|copy| copy.node.clone()).collect();
+        self.change_forms((id, row), &nodes, Piece::Whole);
+        !nodes.is_empty()
     }
 
     /// Takes the next step back to whole copies.
@@ -223,6 +264,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         id: &'a ChunkId,
         row: &'a ChunkRow,
         health: &ChunkHealth,
+        purpose: Purpose,
         is_changing: bool,
     ) -> Step<'a> {
         let copies = || copies_on(row, &health.available);
@@ -230,13 +272,11 @@ impl<N: NodeLookup> Planner<'_, N> {
             return ControlFlow::Continue(());
         }
         self.note_conversion(row);
-        let lacking = whole_copies(id, row, health, TaskReason::Coding);
+        let lacking = whole_copies(id, row, health, purpose);
         if lacking.missing > 0 {
             return ControlFlow::Break(Some(lacking));
         }
-        for copy in copies().filter(|copy| matches!(copy.form, Form::Split(_))) {
-            self.change_form(id, row, &copy.node, Piece::Whole);
-        }
+        self.tidy((id, row), health);
         let proven = row.strength(|copy| copy.form.shard().is_none() && health.proven.contains(&copy.node));
         let can_go = |copy: &&ChunkCopy| {
             let node = self.round.nodes.node(&copy.node);
@@ -288,6 +328,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                 is_obsolete(copy),
                 is_repeated(copy),
                 Some(&copy.node) == moved_from,
+                self.round.topology.may_sleep(&copy.node),
                 is_whole(copy),
             )
         };
@@ -300,8 +341,9 @@ impl<N: NodeLookup> Planner<'_, N> {
             .cloned()
     }
 
-    /// Returns true if a conversion would be stuck with shards on these nodes, because too many of them share a failure domain.
-    pub(super) fn are_crowded(&self, chunk: &ChunkToCopy<'_>, nodes: &[NodeId]) -> bool {
+    /// Returns true if a conversion would be stuck with further shards on `targets`, because too many nodes share a failure domain.
+    pub(super) fn are_crowded(&self, chunk: &ChunkToCopy<'_>, targets: &[NodeId]) -> bool {
+        let nodes = [&chunk.kept[..], targets].concat();
         let layout = Layout::new(
             chunk.row.wanted(self.round.policy.wanted),
             chunk.row.data_shards(),
@@ -327,10 +369,13 @@ impl<N: NodeLookup> Planner<'_, N> {
             && self.memory.budget.allows_target(node, reason, self.round.now)
     }
 
-    fn change_form(&mut self, id: &ChunkId, row: &ChunkRow, node: &NodeId, piece: Piece) {
-        self.finding.has_work = true;
-        if self.memory.backoff_until(node, self.round.now).is_none() && !self.round.nodes.is_late(node) {
-            self.plan_copy((id, row), node, TaskReason::Coding, piece, None);
+    fn change_forms(&mut self, chunk: (&ChunkId, &ChunkRow), nodes: &[NodeId], piece: Piece) {
+        self.finding.has_work |= !nodes.is_empty();
+        let is_ready = |node: &NodeId| {
+            self.memory.backoff_until(node, self.round.now).is_none() && !self.round.nodes.is_late(node)
+        };
+        if nodes.iter().all(is_ready) {
+            self.plan_all_or_none(chunk, nodes, TaskReason::Coding, piece);
         }
     }
 
@@ -363,18 +408,19 @@ fn whole_copies<'a>(
     id: &'a ChunkId,
     row: &'a ChunkRow,
     health: &ChunkHealth,
-    reason: TaskReason,
+    purpose: Purpose,
 ) -> ChunkToCopy<'a> {
     let whole = copies_on(row, &health.counted).filter(|copy| copy.planned_shard().is_none());
     let kept: Vec<_> = whole.map(|copy| copy.node.clone()).collect();
     ChunkToCopy {
         id,
         row,
-        reason,
+        reason: TaskReason::Coding,
         missing: health.wanted.saturating_sub(kept.len()),
         kept,
         replaces: None,
         over_http: true,
         piece: Piece::Grown,
+        purpose,
     }
 }

@@ -4,10 +4,16 @@ use super::{ChunkToCopy, Piece, Planner, RepairRound};
 use crate::command::CopyPlan;
 use crate::copies::{NodeLookup, Standing, strength_by};
 use crate::id::{ChunkId, NodeId};
-use crate::placement::{CopyRequest, Purpose};
+use crate::placement::CopyRequest;
 use crate::repair::{TaskClass, Workload, can_take_shards};
 use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, NodeRow, TaskKind, TaskReason, Terms};
 use crate::units::{ByteSize, Timestamp};
+
+/// A copy that all limits allow.
+struct Transfer {
+    source: Option<NodeId>,
+    traffic: ByteSize,
+}
 
 impl<N: NodeLookup> Planner<'_, N> {
     /// Chooses targets for chunks that need copies for the same reason, on the same kind of nodes.
@@ -16,6 +22,7 @@ impl<N: NodeLookup> Planner<'_, N> {
             reason,
             over_http,
             piece,
+            purpose,
             ..
         }) = to_copy.first()
         else {
@@ -57,32 +64,23 @@ impl<N: NodeLookup> Planner<'_, N> {
         };
         let plans = topology.plan_copies(
             &requests,
-            if is_last {
-                Purpose::LastCopy
-            } else {
-                Purpose::Repair
-            },
+            purpose,
             placement,
             self.round.seed,
-            self.round.promised,
+            &self.promised,
             &is_eligible,
         );
         for (chunk, targets) in to_copy.iter().zip(plans) {
-            let is_conversion = reason == TaskReason::Coding && piece.data_shards().is_some();
-            let mut nodes = if is_conversion {
-                chunk.kept.clone()
-            } else {
-                Vec::new()
-            };
-            for target in targets {
-                if is_conversion {
-                    nodes.push(target.clone());
-                    // A better node may only be busy, and a conversion can wait for it.
-                    if self.are_crowded(chunk, &nodes) {
-                        break;
-                    }
+            if !chunk.needs_all_copies() {
+                for target in targets {
+                    self.use_target(chunk, &target);
                 }
-                self.use_target(chunk, &target);
+                continue;
+            }
+            // A better node may only be busy, and a conversion can wait for it.
+            let is_crowded = piece.data_shards().is_some() && self.are_crowded(chunk, &targets);
+            if targets.len() == chunk.missing && !is_crowded {
+                self.plan_all_or_none((chunk.id, chunk.row), &targets, reason, chunk.piece);
             }
         }
     }
@@ -105,6 +103,10 @@ impl<N: NodeLookup> Planner<'_, N> {
                 topology.copies_to_keep(&after, after.len()) == after.len()
                     && self.imbalance.allows(from, target, size)
                     && topology.preserves_spread(&nodes, from, target)
+            }
+            // A shard takes the place of a whole copy that cannot be split.
+            _ if chunk.piece.data_shards().is_some() && chunk.row.form_on(from).shard().is_none() => {
+                !self.are_crowded(chunk, std::slice::from_ref(target))
             }
             _ => topology.improves_spread(&nodes, from, target),
         };
@@ -134,10 +136,41 @@ impl<N: NodeLookup> Planner<'_, N> {
         piece: Piece,
         replaces: Option<&NodeId>,
     ) -> bool {
+        let Some(transfer) = self.find_transfer((id, row), target, reason) else {
+            return false;
+        };
+        self.add_copy((id, row), (target, transfer), reason, piece, replaces);
+        true
+    }
+
+    /// Plans copies that are useless without each other. All are checked before any is counted, so they may exceed a limit that they
+    /// share, such as that of their source.
+    pub(super) fn plan_all_or_none(
+        &mut self,
+        chunk: (&ChunkId, &ChunkRow),
+        targets: &[NodeId],
+        reason: TaskReason,
+        piece: Piece,
+    ) {
+        let transfers: Option<Vec<_>> = targets
+            .iter()
+            .map(|target| self.find_transfer(chunk, target, reason))
+            .collect();
+        for copy in targets.iter().zip(transfers.unwrap_or_default()) {
+            self.add_copy(chunk, copy, reason, piece, None);
+        }
+    }
+
+    fn find_transfer(
+        &self,
+        (id, row): (&ChunkId, &ChunkRow),
+        target: &NodeId,
+        reason: TaskReason,
+    ) -> Option<Transfer> {
         let now = self.round.now;
         let domain = self.round.topology.failure_domain(target);
         if self.workload.copy_reason(target, id).is_some() {
-            return false;
+            return None;
         }
         let has_room = self.workload.target_has_room(target, domain, reason)
             && self
@@ -153,9 +186,22 @@ impl<N: NodeLookup> Planner<'_, N> {
         } else {
             (self.source_of(row, target, reason), row.size)
         };
-        let Some(source) = source.filter(|_| has_room) else {
-            return false;
-        };
+        let source = source.filter(|_| has_room)?;
+        Some(Transfer { source, traffic })
+    }
+
+    fn add_copy(
+        &mut self,
+        (id, row): (&ChunkId, &ChunkRow),
+        (target, Transfer { source, traffic }): (&NodeId, Transfer),
+        reason: TaskReason,
+        piece: Piece,
+        replaces: Option<&NodeId>,
+    ) {
+        let now = self.round.now;
+        let domain = self.round.topology.failure_domain(target);
+        let promised = self.promised.to_mut().entry(target.clone()).or_default();
+        *promised = promised.plus(piece.size(row.size));
         self.memory.budget.spend(target, source.as_ref(), traffic, now);
         self.workload
             .count(target, domain, TaskKind::Replicate, reason, source.as_ref());
@@ -170,7 +216,6 @@ impl<N: NodeLookup> Planner<'_, N> {
             replaces: replaces.cloned(),
             data_shards: piece.data_shards(),
         });
-        true
     }
 
     /// Returns the source of a copy: preferably one that the target can read and that is not draining, then the least busy.
@@ -254,7 +299,7 @@ fn copy_request(chunk: &ChunkToCopy<'_>, nodes: &impl NodeLookup) -> CopyRequest
             && matches!(replica.form, Form::Shard(_))
     };
     CopyRequest {
-        size: chunk.piece.size(chunk.row.size),
+        size: chunk.piece.room(chunk.row, chunk.purpose),
         kept: chunk.kept.clone(),
         // A node with a copy that does not count, or with one that is being deleted, cannot take another.
         excluded: chunk

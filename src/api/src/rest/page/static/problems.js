@@ -38,6 +38,7 @@ const SECTIONS = {
   nodes_local: "#nodes",
   links_broken: "#nodes",
   poorly_spread: "#/files/healthy",
+  repair_lacks_room: "#nodes",
   drains_blocked: "#drains",
   repair_stopped: "#repair",
   repair_paused: "#repair",
