@@ -92,8 +92,8 @@ pub struct NodeHeartbeatRequest {
     #[prost(message, optional, tag = "3")]
     pub connectivity: ::core::option::Option<Connectivity>,
 }
-/// The state of a node's line. It replaces what the node has registered in the capabilities `traffic`, `address-checks` and
-/// `public-ip`, and needs no inventory.
+/// The state of a node's line. It replaces what the node has registered in the capabilities `traffic`, `monthly-traffic`,
+/// `address-checks` and `public-ip`, and needs no inventory.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Connectivity {
     /// What is left of the monthly traffic.
@@ -105,6 +105,12 @@ pub struct Connectivity {
     /// The `public_ip` that CheckAddress returns; empty if there is none.
     #[prost(string, tag = "3")]
     pub public_ip: ::prost::alloc::string::String,
+    /// The limit on the month's traffic, in bytes; 0 if there is none.
+    #[prost(uint64, tag = "4")]
+    pub monthly_limit: u64,
+    /// The bytes used this month. Round them to a 64th of the limit, because each change is a write.
+    #[prost(uint64, tag = "5")]
+    pub monthly_used: u64,
 }
 /// Nested message and enum types in `Connectivity`.
 pub mod connectivity {

@@ -2,6 +2,10 @@
 //!
 //! Both the wire types and the coordinator's rules need these names, and neither may depend on the other.
 
+mod monthly_traffic;
+
+pub use monthly_traffic::MonthlyTraffic;
+
 /// The node serves chunks over HTTP, and fetches them from other nodes that way.
 pub const CHUNKS_HTTP: &str = "chunks-http";
 /// The node executes tasks to verify copies.
@@ -44,6 +48,8 @@ pub const AWAY_FOR: &str = "away-for";
 pub const UPLOAD_RATE: &str = "upload-rate";
 /// The owner's limit on what the node receives, in bytes per second.
 pub const DOWNLOAD_RATE: &str = "download-rate";
+/// The bytes that the node has used this month, and its limit, as `USED/LIMIT`. See [`MonthlyTraffic`].
+pub const MONTHLY_TRAFFIC: &str = "monthly-traffic";
 /// The node is short of monthly traffic. The value is [`TRAFFIC_RESERVE`] or [`TRAFFIC_EXHAUSTED`].
 pub const TRAFFIC: &str = "traffic";
 /// Value of [`TRAFFIC`]: the node takes no new chunks, and keeps the rest of its traffic for last copies.

@@ -468,6 +468,7 @@ fn beat_with(id: &str, allowance: Allowance, public_ip: &str) -> wire::NodeHeart
         allowance: allowance.into(),
         checks: Vec::new(),
         public_ip: public_ip.to_owned(),
+        ..wire::Connectivity::default()
     };
     wire::NodeHeartbeatRequest {
         connectivity: Some(connectivity),

@@ -106,6 +106,7 @@ mod tests {
                 allowance,
                 checks: checks.to_vec(),
                 public_ip: Some([203, 0, 113, 7].into()),
+                monthly_traffic: Some((3, 64)),
             },
         }];
         world.advance(Millis::new(10));
@@ -126,6 +127,7 @@ mod tests {
         assert_eq!((node.disk, node.reach), (before.disk, before.reach));
         assert_eq!(node.listed_capabilities()[TRAFFIC], "exhausted");
         assert_eq!(node.listed_capabilities()[PUBLIC_IP], "203.0.113.7");
+        assert_eq!(node.listed_capabilities()["monthly-traffic"], "3/64");
 
         assert!(report(&mut world, "7", Allowance::Plenty, &[Check::Failed]));
         assert!(!world.node("n1").listed_capabilities().contains_key(TRAFFIC));

@@ -237,6 +237,14 @@ pub(super) fn problems(facts: &Facts<'_>) -> Vec<Problem> {
         ProblemKind::RepairLacksRoom,
         counts.lacking_room,
     ));
+    problems.push(Problem::of_chunks(
+        ProblemKind::ConversionsAwaitTraffic,
+        counts.conversions_awaiting_traffic,
+    ));
+    problems.push(Problem::of_chunks(
+        ProblemKind::ConversionsAwaitSleepers,
+        counts.conversions_awaiting_sleepers,
+    ));
     problems
 }
 

@@ -107,6 +107,8 @@ problem_kinds! {
     FilesDegraded, "files_degraded", Notice;
     FilesUnconfirmed, "files_unconfirmed", Notice;
     NodesInDoubt, "nodes_in_doubt", Notice;
+    ConversionsAwaitTraffic, "conversions_await_traffic", Notice;
+    ConversionsAwaitSleepers, "conversions_await_sleepers", Notice;
 }
 
 impl ProblemKind {

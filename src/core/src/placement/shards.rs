@@ -78,6 +78,12 @@ impl Topology {
             .is_some_and(|leaf| left(leaf) >= shard_size.get())
     }
 
+    /// Returns the space that a node takes before it is full for shards.
+    pub fn room_for_shards(&self, id: &NodeId) -> ByteSize {
+        let room = |leaf| self.leaf(leaf).headroom.until_full(Purpose::Shard);
+        ByteSize::new(self.leaf_of(id).map_or(0, room))
+    }
+
     /// Like [`Self::shared_domain`], for the copies of a chunk on these nodes. Its shards are also poorly spread if one domain takes
     /// too many of them with it, although whole copies could survive that. `factor` is the replication factor.
     pub fn shared_domain_of(

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::background::has_more_traffic;
 use super::{
     ChunkCounts, ChunkSummary, Finding, HealthCounts, Imbalance, RepairMemory, TaskClass, Workload,
     awaits_upload, can_take_shards, has_lost_disk,
@@ -20,6 +21,7 @@ use crate::copies::{NodeLookup, Standing};
 use crate::engine::ScanCursor;
 use crate::event::{Change, ChunkChanged, TaskChanged};
 use crate::id::{ChunkId, NodeId};
+use crate::row::capability::MONTHLY_TRAFFIC;
 use crate::row::{ChunkRow, CopyState, DiskState, NodeRow};
 use crate::units::{Millis, Timestamp};
 use balance::Balance;
@@ -78,7 +80,7 @@ pub enum PassReason {
     Routine,
     /// The health counts have overflowed.
     Recount,
-    /// The failure domains allow another spread of the copies.
+    /// The failure domains allow another spread of the copies, or the nodes allow further conversions.
     Spread,
     /// The engine has discarded events before they were read.
     MissedEvents,
@@ -188,6 +190,7 @@ impl Backlog {
         if !Arc::ptr_eq(&self.nodes, nodes) {
             let before = std::mem::replace(&mut self.nodes, Arc::clone(nodes));
             self.compare_rows(&before, nodes);
+            self.compare_traffic(&before, nodes);
             self.compare_domains(&before, nodes, self.settings.wanted.max(most_copies));
         }
         let best_spread = nodes.topology.best_spread(self.settings.wanted);
@@ -208,6 +211,21 @@ impl Backlog {
             }
             self.may_be_unblocked = true;
             self.balance.hurry();
+        }
+    }
+
+    /// Conversions that wait for traffic are in no queue, because they may wait for weeks.
+    fn compare_traffic(&mut self, before: &NodeMap, nodes: &NodeMap) {
+        let has_more = nodes.nodes().any(|node| {
+            let old = before.node(node.id);
+            old.is_none_or(|old| !std::ptr::eq(old, node.row) && has_more_traffic(old, node.row))
+        });
+        if !has_more {
+            return;
+        }
+        self.balance.hurry();
+        if self.counts().conversions_awaiting_traffic > 0 {
+            self.request_pass(PassReason::Spread);
         }
     }
 
@@ -257,10 +275,12 @@ impl Backlog {
             ChunkChanged::Replicas { replicas }
                 if self.nodes.sieve().are_settled(replicas, wanted) && !memory.has_surplus(id) =>
             {
+                memory.conversions.leave(id);
                 self.forget(id);
             }
             ChunkChanged::Created { file: None, .. } | ChunkChanged::Released | ChunkChanged::Deleted => {
                 memory.clear_surplus(id);
+                memory.conversions.leave(id);
                 self.forget(id);
             }
             _ => {
@@ -491,6 +511,13 @@ fn is_readable(node: &NodeRow) -> bool {
     Standing::at_worst(CopyState::Stored, Some(node)).is_source && node.disk.lost_since().is_none()
 }
 
+/// Returns the capabilities without the month's traffic, which changes often and says nothing about the node's copies.
+fn lasting_capabilities(node: &NodeRow) -> impl Iterator<Item = (&String, &String)> {
+    node.capabilities
+        .iter()
+        .filter(|(key, _)| *key != MONTHLY_TRAFFIC)
+}
+
 /// Returns true if the planner may assess a node's copies differently after a change of its row.
 fn affects_chunks(old: &NodeRow, new: &NodeRow) -> bool {
     let relevant_disk = |row: &NodeRow| DiskState {
@@ -504,7 +531,7 @@ fn affects_chunks(old: &NodeRow, new: &NodeRow) -> bool {
     }
     old.desired != new.desired
         || old.observed != new.observed
-        || old.capabilities != new.capabilities
+        || lasting_capabilities(old).ne(lasting_capabilities(new))
         || old.routing != new.routing
         || old.terms != new.terms
         || old.was_decommissioned != new.was_decommissioned

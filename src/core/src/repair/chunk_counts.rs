@@ -49,6 +49,10 @@ pub struct ChunkCounts {
     pub versions: BTreeMap<Condition, u64>,
     /// Under-replicated chunks with shards whose repair waits for room.
     pub lacking_room: u64,
+    /// Chunks whose conversion waits for the monthly traffic of a node.
+    pub conversions_awaiting_traffic: u64,
+    /// Chunks whose conversion waits until a node wakes up.
+    pub conversions_awaiting_sleepers: u64,
 }
 
 /// Pending work of one class.
@@ -74,6 +78,8 @@ pub struct ChunkSummary {
     pub(super) spread: Option<Spread>,
     pub(super) is_poorly_spread: bool,
     pub(super) may_be_readable: bool,
+    pub(super) conversion_awaits_traffic: bool,
+    pub(super) conversion_awaits_sleeper: bool,
     /// Only versions need the chunk, and it is degraded or unreadable.
     pub(super) is_history_at_risk: bool,
     /// Desired number of copies, if a drain waits for some of them.
@@ -94,6 +100,8 @@ impl ChunkSummary {
         spread: None,
         is_poorly_spread: false,
         may_be_readable: false,
+        conversion_awaits_traffic: false,
+        conversion_awaits_sleeper: false,
         is_history_at_risk: false,
         drain_needs: None,
         pending: None,
@@ -134,6 +142,14 @@ impl ChunkCounts {
             (&mut self.maybe_readable, summary.may_be_readable),
             (&mut self.awaiting_nodes, summary.awaits_node),
             (&mut self.lacking_room, summary.lacks_room),
+            (
+                &mut self.conversions_awaiting_traffic,
+                summary.conversion_awaits_traffic,
+            ),
+            (
+                &mut self.conversions_awaiting_sleepers,
+                summary.conversion_awaits_sleeper,
+            ),
             (&mut self.unconfirmed, summary.condition == Condition::Unconfirmed),
             (
                 &mut self.without_source,
@@ -176,6 +192,8 @@ impl ChunkCounts {
         }
         self.awaiting_nodes += other.awaiting_nodes;
         self.lacking_room += other.lacking_room;
+        self.conversions_awaiting_traffic += other.conversions_awaiting_traffic;
+        self.conversions_awaiting_sleepers += other.conversions_awaiting_sleepers;
         self.without_source += other.without_source;
         self.unconfirmed += other.unconfirmed;
         for (copies, chunks) in &other.by_copies {

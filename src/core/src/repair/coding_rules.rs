@@ -1,6 +1,6 @@
 //! Decides whether a chunk is kept as whole copies or as shards, and names what stands in the way of shards.
 
-use super::RepairPolicy;
+use super::{ChunkHealth, RepairPolicy};
 use crate::copies::{Layout, NodeLookup};
 use crate::id::{ChunkId, NodeId, Stage};
 use crate::placement::{PlacementPolicy, Purpose, Topology, steady_copies};
@@ -48,14 +48,22 @@ pub enum CodingObstacle {
     /// Shards on nodes that sleep would often be unreadable.
     #[error("node {0} has a shard and may sleep; shards need nodes that are always on")]
     SleepingHolder(NodeId),
+    /// A conversion needs all nodes with a copy.
+    #[error("node {0} has a copy and is asleep; the conversion goes on when it wakes up")]
+    AsleepHolder(NodeId),
     /// A node with a whole copy takes no tasks.
-    #[error("node {0} has a copy, and is in maintenance, short of traffic, or in doubt")]
+    #[error("node {0} has a copy, and is in maintenance or in doubt")]
     BusyHolder(NodeId),
+    /// The rest of a node's monthly traffic is for more important work.
+    #[error(
+        "node {0} keeps the rest of its monthly traffic for uploads, reads and repair; wait for the next month, or raise its limit"
+    )]
+    ShortOfTraffic(NodeId),
     /// A node must write its shard before it may delete its whole copy.
     #[error("node {0} has no room for a shard beside its copy; add space, or delete files")]
     FullHolder(NodeId),
     /// Each shard needs its own node.
-    #[error("{layout} needs {} nodes that are in service, have space, never sleep and can hold shards, but there are {found}", layout.nodes())]
+    #[error("{layout} needs {} nodes that are in service, have space and traffic, never sleep and can hold shards, but there are {found}", layout.nodes())]
     TooFewNodes {
         /// What the policies ask for.
         layout: Layout,
@@ -145,6 +153,50 @@ impl CodingRules {
         self.layout_of(id, row, policy.wanted).unwrap_or(whole)
     }
 
+    /// Returns the obstacle if a chunk is to be converted, and a holder is away on its owner's terms. `health` still counts such a node.
+    pub fn absent_holder(
+        &self,
+        (id, row): (&ChunkId, &ChunkRow),
+        health: &ChunkHealth,
+        nodes: &impl NodeLookup,
+        factor: usize,
+    ) -> Option<CodingObstacle> {
+        let data = self.layout_of(id, row, factor).map_or(1, |layout| layout.data);
+        let is_converted = if data > 1 {
+            row.stored_data_shards() == data
+        } else {
+            !row.has_shards()
+        };
+        if is_converted || health.missing > 0 {
+            return None;
+        }
+        health.counted.iter().find_map(|holder| {
+            let node = nodes.node(holder)?;
+            if node.terms.exhausted_since().is_some() {
+                return Some(CodingObstacle::ShortOfTraffic(holder.clone()));
+            }
+            let is_asleep = node.silent_since().is_some() && (node.terms.may_sleep() || node.is_paused());
+            is_asleep.then(|| CodingObstacle::AsleepHolder(holder.clone()))
+        })
+    }
+
+    /// Checks that the nodes that keep their part of a chunk could hold its shards. Waiting does not end these obstacles.
+    ///
+    /// # Errors
+    /// [`CodingObstacle::OldHolder`] or [`CodingObstacle::SleepingHolder`].
+    pub fn check_holders(holders: &[NodeId], nodes: &impl NodeLookup) -> Result<(), CodingObstacle> {
+        for id in holders {
+            match nodes.node(id) {
+                Some(node) if !node.handles_shards() => return Err(CodingObstacle::OldHolder(id.clone())),
+                Some(node) if node.terms.may_sleep() => {
+                    return Err(CodingObstacle::SleepingHolder(id.clone()));
+                }
+                Some(_) | None => {}
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that the conversion of a healthy chunk to a coded layout can go on now. `holders` are the nodes of its available copies.
     ///
     /// # Errors
@@ -165,14 +217,14 @@ impl CodingRules {
             return Err(CodingObstacle::Young { left });
         }
         let holders = staying_holders(row, holders, topology);
+        Self::check_holders(&holders, nodes)?;
         for id in &holders {
             // Its tasks would fail, and its backoff would then delay repair.
             let lacks_space = row.form_on(id) == Form::Whole
                 && !topology.has_room_to_split(id, ByteSize::ZERO, Shard::file_size(layout.data, row.size));
             match nodes.node(id) {
-                Some(node) if !node.handles_shards() => return Err(CodingObstacle::OldHolder(id.clone())),
-                Some(node) if node.terms.may_sleep() => {
-                    return Err(CodingObstacle::SleepingHolder(id.clone()));
+                Some(node) if node.terms.is_in_reserve() => {
+                    return Err(CodingObstacle::ShortOfTraffic(id.clone()));
                 }
                 Some(node) if node.accepts_copies() && node.justifies_deletion(row.created_at) => {
                     if lacks_space {

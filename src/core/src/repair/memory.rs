@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::BandwidthBudget;
+use super::{BandwidthBudget, Conversions};
 use crate::id::{ChunkId, NodeId, digest};
 use crate::units::{Millis, Timestamp};
 
@@ -26,6 +26,8 @@ pub struct RepairMemory {
     backoffs: BTreeMap<NodeId, Backoff>,
     /// Bandwidth budget for copies.
     pub budget: BandwidthBudget,
+    /// Conversions in progress.
+    pub conversions: Conversions,
 }
 
 /// Surplus copies of a chunk, or a copy that will become surplus after a move.

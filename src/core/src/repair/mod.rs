@@ -8,6 +8,7 @@
 //! - Work has strict priority classes ([`TaskClass`]). Limits apply to each node, to each failure domain and overall
 //!   ([`Workload`]), and to the bandwidth ([`BandwidthBudget`]).
 //! - Work that is not urgent is throttled to keep client latency low ([`CongestionWindow`]).
+//! - Few chunks are converted at a time ([`Conversions`]), and within a share of each node's monthly traffic ([`Progress`]).
 //! - Repair stops when many nodes become silent together ([`brake`]).
 //! - Copies move from full nodes to emptier ones only while no missing ones are being made ([`Imbalance`]).
 //!
@@ -15,6 +16,7 @@
 //! ([`OpenTasks`]), which garbage is deleted ([`GarbageCheck`]), and when an outage is over ([`ReplacementChecks`]).
 
 mod assess;
+mod background;
 mod backlog;
 mod backup_mark;
 mod brake;
@@ -22,6 +24,7 @@ mod budget;
 mod chunk_counts;
 mod class;
 mod coding_rules;
+mod conversions;
 mod forecast;
 mod garbage;
 mod health_counts;
@@ -35,6 +38,7 @@ mod unconfirmed;
 mod workload;
 
 pub use assess::{ChunkHealth, RepairPolicy, assess};
+pub use background::{Progress, TrafficForecast, progress_of};
 pub use backlog::{
     Backlog, BacklogSettings, NodeScan, Pass, PassReason, Queue, ROUND_TIME, RoundStart, ScanReason,
     WorkSource,
@@ -45,6 +49,7 @@ pub use budget::{BandwidthBudget, CopyRates};
 pub use chunk_counts::{ChunkCounts, ChunkSummary, PendingWork};
 pub use class::TaskClass;
 pub use coding_rules::{CodingObstacle, CodingRules, can_take_shards};
+pub use conversions::Conversions;
 pub use forecast::Forecast;
 pub use garbage::{DueCopies, GarbageCheck, is_kept_copy};
 pub use health_counts::HealthCounts;

@@ -3,6 +3,7 @@
 //! Each chunk is assessed on its own. Then nodes are chosen for the missing copies, most urgent first, within the
 //! limits on tasks and bandwidth. A [`Finding`] tells the caller when to plan a chunk again.
 
+mod admission;
 mod coding;
 mod further_shards;
 #[cfg(test)]
@@ -19,8 +20,8 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use super::{
-    ChunkHealth, ChunkSummary, CodingRules, Imbalance, RepairMemory, RepairPolicy, TaskClass, Workload,
-    assess,
+    ChunkHealth, ChunkSummary, CodingRules, Imbalance, Progress, RepairMemory, RepairPolicy, TaskClass,
+    Workload, assess,
 };
 use crate::command::{CopyPlan, TrimPlan, VerificationPlan};
 use crate::copies::{Condition, Layout, NodeLookup, Reason, Standing, drains_verifiable_copy, readable_on};
@@ -62,8 +63,8 @@ pub struct RepairRound<'a, N> {
 pub struct RepairPlan {
     /// Copies to make.
     pub copies: Vec<CopyPlan>,
-    /// Target node and size of each entry in `copies`.
-    pub promises: Vec<(NodeId, ByteSize)>,
+    /// Size of each entry in `copies`.
+    pub promises: Vec<ByteSize>,
     /// Surplus copies to drop, where no node can verify the others.
     pub trims: Vec<TrimPlan>,
     /// Copies to drop after a verification of the others.
@@ -213,6 +214,7 @@ pub fn plan<N: NodeLookup>(
         promised: Cow::Borrowed(round.promised),
         plan: RepairPlan::default(),
         finding: Finding::NONE,
+        wants_conversion: false,
     };
     let mut to_copy: Vec<ChunkToCopy<'_>> = Vec::new();
     for (id, row) in page {
@@ -222,11 +224,16 @@ pub fn plan<N: NodeLookup>(
             planner.finding.class = queue_class(chunk.reason);
             to_copy.push(chunk);
         }
+        planner.follow_conversion(id, row);
         planner.plan.findings.push(planner.finding);
     }
     to_copy.sort_by_key(ChunkToCopy::key);
     for alike in to_copy.chunk_by(|one, other| one.key() == other.key()) {
-        planner.choose_targets(alike);
+        if alike.iter().all(|chunk| chunk.reason == TaskReason::Coding) {
+            planner.choose_conversion_targets(alike);
+        } else {
+            planner.choose_targets(alike);
+        }
     }
     planner.plan
 }
@@ -257,6 +264,8 @@ struct Planner<'a, N> {
     plan: RepairPlan,
     /// Finding for the current chunk.
     finding: Finding,
+    /// The conversion of the current chunk has a next step.
+    wants_conversion: bool,
 }
 
 impl<N: NodeLookup> Planner<'_, N> {
@@ -268,6 +277,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         let health = assess(row, self.round.nodes, self.round.now, self.round.policy);
         self.summarize(id, row, &health);
         self.schedule(row, &health);
+        self.note_absent_holder(id, row, &health);
         if self.find_lost_copies(id, row) {
             // The next round repairs the chunk.
             self.finding.has_work = true;
@@ -398,6 +408,8 @@ impl<N: NodeLookup> Planner<'_, N> {
             topology, placement, ..
         } = *self.round;
         let available = health.available;
+        let nodes = self.round.nodes;
+        let can_afford = |node: &NodeId| Progress::New.is_affordable(node, row.size, nodes);
         let misplaced = if placement.geographic_spread {
             topology.misplaced(&available)
         } else {
@@ -408,7 +420,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                 .summary
                 .set_pending(TaskClass::Misplaced, row.size, None);
             (from, TaskReason::Misplaced)
-        } else if self.imbalance.is_even() {
+        } else if self.imbalance.is_even() || !available.iter().all(can_afford) {
             return None;
         } else {
             // Any of them may be the only one whose move keeps the spread.

@@ -96,6 +96,8 @@ pub struct Workload {
     outgoing: BTreeMap<NodeId, ByteSize>,
     /// Chunks whose copies are being verified.
     verifying: BTreeSet<ChunkId>,
+    /// Chunks for whose conversion a running node has a task.
+    converting: BTreeSet<ChunkId>,
     is_repairing: bool,
     is_moving: bool,
 }
@@ -136,6 +138,9 @@ impl Workload {
         if task.kind == TaskKind::Verify && task.reason == TaskReason::Coding && is_reachable {
             self.queue_transfer(node, task.source.as_ref(), task.size);
         }
+        if task.reason == TaskReason::Coding && is_reachable {
+            self.converting.insert(chunk.clone());
+        }
         self.take_slots(node, domain, task.kind, task.reason, task.source.as_ref());
         self.is_moving |= is_reachable && matches!(task.reason, TaskReason::Rebalance | TaskReason::Surplus);
         if is_reachable && task.attempt <= 1 {
@@ -148,6 +153,17 @@ impl Workload {
     /// Returns true if a node verifies the copies of a chunk, so that one can be given up.
     pub fn is_verifying(&self, chunk: &ChunkId) -> bool {
         self.verifying.contains(chunk)
+    }
+
+    /// Returns true if a running node had a task for the conversion of a chunk when the round began.
+    pub fn is_converting(&self, chunk: &ChunkId) -> bool {
+        self.converting.contains(chunk)
+    }
+
+    /// Returns the bytes that a node has to send and to fetch.
+    pub fn queued_bytes(&self, node: &NodeId) -> ByteSize {
+        let of_node = |queued: &BTreeMap<NodeId, ByteSize>| queued.get(node).copied().unwrap_or_default();
+        of_node(&self.incoming).plus(of_node(&self.outgoing))
     }
 
     /// Returns true if a reachable node is making its first attempt to fetch a missing copy.

@@ -264,6 +264,7 @@ golden!(commands, "command", Command {
                 allowance,
                 checks: vec![Check::Public, Check::Reached, Check::Failed, Check::Untested],
                 public_ip: Some([203, 0, 113, 7].into()),
+                monthly_traffic: Some((3, 64)),
             },
         }).into(),
     }),

@@ -4,6 +4,7 @@ mod node_map;
 mod node_memory;
 mod reservations;
 mod selection;
+mod task_space;
 
 use std::sync::Arc;
 
@@ -11,7 +12,6 @@ use zephyrfs_core::repair::BrakePolicy;
 
 use crate::base::Base;
 use node_map::NodeMapCache;
-pub(crate) use reservations::NO_PARTY;
 use reservations::Reservations;
 
 pub(crate) use node_memory::{admit, node_bytes};

@@ -2,17 +2,19 @@
 //!
 //! Without reservations, all files registered before their chunks arrive would be placed as if the nodes were still empty. A
 //! reservation lasts until the used space that the node reports has grown by as much, until the upload should have ended,
-//! or until it is abandoned.
+//! or until it is abandoned. The space for repair follows its tasks instead.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use parking_lot::{Mutex, MutexGuard};
 use zephyrfs_core::engine::{At, EngineError, NodeWithHeartbeat};
 use zephyrfs_core::id::{ChunkId, NodeId, Stage};
+use zephyrfs_core::repair::Workload;
 use zephyrfs_core::row::{ChunkRow, HeartbeatRow, NodeStats};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 use zephyrfs_core::{Engine, ReadSet};
 
+use super::task_space::TaskSpace;
 use crate::base::local;
 
 /// A client is expected to upload a chunk within this time.
@@ -21,8 +23,8 @@ const UPLOAD_TIME: Millis = Millis::from_seconds(600);
 /// Number of uploads that are watched: the largest ones. Each costs a row for every node map.
 const MAX_WATCHED: usize = 1_000;
 
-/// The [party](crate::Scope::party) of repair and of anonymous callers. Its reservations never give way.
-pub(crate) const NO_PARTY: u64 = 0;
+/// The [party](crate::Scope::party) of anonymous callers. Its reservations never give way.
+const NO_PARTY: u64 = 0;
 
 /// Reserved space of all nodes.
 #[derive(Debug, Default)]
@@ -44,6 +46,7 @@ struct OpenUpload {
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Ledger {
     unreported: HashMap<NodeId, Reservation>,
+    for_tasks: TaskSpace,
     /// The part that the current node map does not include.
     since_node_map: BTreeMap<NodeId, ByteSize>,
 }
@@ -216,6 +219,28 @@ impl Ledger {
                 used: last_beat.map_or(ByteSize::ZERO, |beat| beat.stats.storage_used),
             });
         reservation.add(party, bytes, last_beat.map(|beat| beat.at));
+        self.add_since_node_map(node, bytes);
+    }
+
+    /// Reserves bytes for a node's task to make a copy.
+    pub(crate) fn reserve_for_task(
+        &mut self,
+        node: &NodeId,
+        chunk: &ChunkId,
+        bytes: ByteSize,
+        now: Timestamp,
+    ) {
+        self.for_tasks.reserve(node, chunk, bytes, now);
+        self.add_since_node_map(node, bytes);
+    }
+
+    /// Ends the reservations of all tasks that are not in the workload.
+    pub(crate) fn follow_tasks(&mut self, workload: &Workload, now: Timestamp) {
+        self.for_tasks
+            .follow(|node, chunk| workload.copy_reason(node, chunk).is_some(), now);
+    }
+
+    fn add_since_node_map(&mut self, node: &NodeId, bytes: ByteSize) {
         let since_node_map = self.since_node_map.entry(node.clone()).or_default();
         *since_node_map = since_node_map.plus(bytes);
     }
@@ -242,6 +267,10 @@ impl Ledger {
     /// Updates the reservations for a new node map with these nodes, ordered by id. Drops those that a heartbeat includes,
     /// and those of nodes that no longer exist. The new map includes the rest, see [`Self::unreported`].
     pub(crate) fn on_new_node_map(&mut self, nodes: &[(NodeId, NodeWithHeartbeat)]) {
+        self.for_tasks.release_reported(|node| {
+            let at = nodes.binary_search_by(|(id, _)| id.cmp(node)).ok()?;
+            Some(nodes[at].1.1.map_or(Timestamp::EPOCH, |beat| beat.at))
+        });
         self.unreported.retain(|node, reservation| {
             let Ok(at) = nodes.binary_search_by(|(id, _)| id.cmp(node)) else {
                 return false;
@@ -263,9 +292,11 @@ impl Ledger {
 
     /// Returns the bytes that are reserved on a node and not reported by it.
     pub(crate) fn unreported(&self, node: &NodeId) -> ByteSize {
-        self.unreported
+        let for_uploads = self
+            .unreported
             .get(node)
-            .map_or(ByteSize::ZERO, Reservation::bytes)
+            .map_or(ByteSize::ZERO, Reservation::bytes);
+        for_uploads.plus(self.for_tasks.bytes_on(node))
     }
 }
 

@@ -22,7 +22,6 @@ use super::Repairer;
 use super::changes::{ChunkWork, FinishedPass};
 use super::report::PassReport;
 use crate::base::{ServiceError, local, unexpected_response};
-use crate::placement::NO_PARTY;
 
 /// Chunks per page: few enough that neither planning a page nor the resulting command delays clients.
 const CHUNKS_PER_PAGE: usize = 200;
@@ -85,6 +84,9 @@ impl Repairer {
     ) -> Result<(), ServiceError> {
         let now = self.base.now();
         let earlier_pass = work.last_pass;
+        memory
+            .conversions
+            .start_round(workload, earlier_pass.is_some(), now);
         let begins_pass = work.backlog.start_due_work(RoundStart {
             now,
             workload,
@@ -334,8 +336,8 @@ impl Repairer {
         };
         let imbalance = round.work.backlog.imbalance_mut();
         let plan = plan(page, &input, round.workload, round.memory, imbalance);
-        for (node, bytes) in &plan.promises {
-            ledger.reserve(NO_PARTY, node, *bytes, nodes.last_beat(node));
+        for (copy, bytes) in plan.copies.iter().zip(&plan.promises) {
+            ledger.reserve_for_task(&copy.target, &copy.chunk, *bytes, round.now);
         }
         plan
     }
@@ -372,31 +374,17 @@ impl Repairer {
         Ok(())
     }
 
-    /// Proposes the copies of a plan. Releases the reservations of copies that could not be proposed.
     async fn propose_copies(&self, plan: &RepairPlan, counts: &mut RoundCounts) -> Result<(), ServiceError> {
-        let mut reservations = plan.promises.chunks(PAGE);
-        for copies in plan.copies.chunks(PAGE) {
-            let reserved = reservations.next().unwrap_or_default();
+        for (copies, sizes) in plan.copies.chunks(PAGE).zip(plan.promises.chunks(PAGE)) {
             let command = Command::AssignReplicas(AssignReplicas {
                 copies: copies.to_vec(),
                 wanted: self.base.settings().replication_factor,
                 time: self.base.settings().task_time(),
             });
-            let response = match self.base.propose_internal(command).await {
-                Ok(response) => response,
-                Err(error) => {
-                    // If the outcome is unknown, the space may be in use.
-                    if !matches!(error, ServiceError::UnknownOutcome { .. }) {
-                        self.placement.release_reservations(NO_PARTY, reserved);
-                    }
-                    reservations.for_each(|reserved| self.placement.release_reservations(NO_PARTY, reserved));
-                    return Err(error);
-                }
-            };
-            let Response::TasksStarted { started } = response else {
+            let Response::TasksStarted { started } = self.base.propose_internal(command).await? else {
                 return Err(unexpected_response("assign_replicas"));
             };
-            for (copy, (_, bytes)) in copies.iter().zip(reserved) {
+            for (copy, bytes) in copies.iter().zip(sizes) {
                 self.findings.add_bytes(TaskClass::from(copy.reason), *bytes);
             }
             counts.started += started;

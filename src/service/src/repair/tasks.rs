@@ -28,6 +28,10 @@ impl Repairer {
             }
         }
         slow_nodes.end_round(now, self.base.settings().task_time());
+        self.placement
+            .reservations()
+            .lock()
+            .follow_tasks(&open.workload, self.base.now());
         Ok(open)
     }
 

@@ -27,7 +27,7 @@ use super::tasks::Tasks;
 use super::{ChunkError, DEFAULT_HEARTBEAT, Node, accounting};
 use crate::disk::Mounts;
 use crate::disks::DiskUsage;
-use crate::traffic::Allowance;
+use crate::traffic::TrafficReport;
 
 /// Maximum time that the first registration waits until the chunks are counted. Large disks take minutes.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -77,19 +77,28 @@ impl Profile {
             || self.checks.len() != registered.checks.len()
     }
 
-    fn connectivity(&self, allowance: Allowance) -> wire::Connectivity {
+    fn connectivity(&self, traffic: TrafficReport) -> wire::Connectivity {
         wire::Connectivity {
-            allowance: wire::connectivity::Allowance::from(allowance).into(),
+            allowance: wire::connectivity::Allowance::from(traffic.allowance).into(),
+            monthly_limit: traffic.month.map_or(0, |month| month.limit),
+            monthly_used: traffic.month.map_or(0, |month| month.used),
             checks: self.checks.iter().map(|check| i32::from(*check)).collect(),
             public_ip: self.public_ip.map(|ip| ip.to_string()).unwrap_or_default(),
         }
     }
 
     /// Returns the same state as [`Self::connectivity`], in the form of a registration.
-    fn connectivity_capabilities(&self, allowance: Allowance) -> impl Iterator<Item = (String, String)> {
+    fn connectivity_capabilities(&self, traffic: TrafficReport) -> impl Iterator<Item = (String, String)> {
         let checks: Vec<_> = self.checks.iter().map(Check::as_str_name).collect();
         let texts = [
-            (capability::TRAFFIC, allowance.capability().map(str::to_owned)),
+            (
+                capability::TRAFFIC,
+                traffic.allowance.capability().map(str::to_owned),
+            ),
+            (
+                capability::MONTHLY_TRAFFIC,
+                traffic.month.map(|month| month.to_string()),
+            ),
             (
                 capability::ADDRESS_CHECKS,
                 (!checks.is_empty()).then(|| checks.join(" ").to_ascii_lowercase()),
@@ -127,7 +136,7 @@ struct Offer {
     capacity: u64,
     mounts: Mounts,
     disk_fault: Option<DiskFault>,
-    allowance: Allowance,
+    traffic: TrafficReport,
     /// Number of offers so far.
     number: u64,
 }
@@ -146,8 +155,8 @@ struct Member {
     registration: Registration,
     tasks: Tasks,
     started: Instant,
-    /// The allowance in the last heartbeat.
-    reported: Mutex<Allowance>,
+    /// The traffic in the last heartbeat.
+    reported: Mutex<TrafficReport>,
 }
 
 /// Takes part in the storage network until the future is dropped. Fails if the data directories turn out to be unusable.
@@ -281,7 +290,7 @@ impl Member {
         if let Some(key) = &node.voucher_key {
             capabilities.insert(capability::VOUCHER_KEY.to_owned(), Voucher::capability_of(key));
         }
-        capabilities.extend(registration.connectivity_capabilities(offer.allowance));
+        capabilities.extend(registration.connectivity_capabilities(offer.traffic));
         if !cluster_id.is_empty() {
             capabilities.insert(capability::CLUSTER_ID.to_owned(), cluster_id.to_owned());
         }
@@ -348,7 +357,7 @@ impl agent::Node for Member {
         offer.profile = self.registration.profile.borrow().clone();
         offer.number = self.node.process.begin_registration();
         offer.disk_fault = self.node.disks.fault();
-        offer.allowance = self.node.traffic.allowance();
+        offer.traffic = self.node.traffic.report();
         self.node.is_listing.store(true, Ordering::Relaxed);
         session.cluster_id = until_accepted(|| self.send_offer(&session.offer, &session.cluster_id)).await;
         let has_fault = session.offer.disk_fault.is_some();
@@ -404,13 +413,13 @@ impl agent::Node for Member {
             },
             uptime_seconds: signed(self.started.elapsed().as_secs()),
         });
-        let allowance = node.traffic.allowance();
-        *self.reported.lock() = allowance;
-        let has_changed = allowance != offer.allowance || profile != offer.profile;
+        let traffic = node.traffic.report();
+        *self.reported.lock() = traffic;
+        let has_changed = traffic.differs_much_from(offer.traffic) || profile != offer.profile;
         let beat = wire::NodeHeartbeatRequest {
             node_id: node.id(),
             stats,
-            connectivity: Some(profile.connectivity(allowance)),
+            connectivity: Some(profile.connectivity(traffic)),
         };
         match send_heartbeat(node, beat, offer.number).await {
             // The cluster still has the data version of 0.19.
@@ -446,7 +455,7 @@ impl agent::Node for Member {
 
     async fn urgent_change(&self) {
         let reported = *self.reported.lock();
-        self.node.traffic.allowance_changed(reported).await;
+        self.node.traffic.report_changed(reported).await;
     }
 
     async fn execute(&self, task: &Task, received: Instant) -> bool {

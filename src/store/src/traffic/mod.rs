@@ -26,7 +26,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use zephyrfs_api_client::{Download, NodeError};
-use zephyrfs_proto::capability::{TRAFFIC_EXHAUSTED, TRAFFIC_RESERVE};
+use zephyrfs_proto::capability::{MonthlyTraffic, TRAFFIC_EXHAUSTED, TRAFFIC_RESERVE};
 use zephyrfs_proto::coordinator::connectivity;
 
 use crate::Limits;
@@ -43,9 +43,6 @@ const REQUEST_OVERHEAD: u64 = 700;
 /// Lowest rate at which a node reads one of its downloads, in bytes per second. The sender closes a connection whose
 /// buffers, which can hold megabytes, have not drained for 30 s.
 const MIN_READ_RATE: u64 = 64 << 10;
-
-/// The reserve for last copies is this fraction of a month's traffic.
-const RESERVE_DIVISOR: u64 = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Direction {
@@ -85,6 +82,37 @@ impl From<Allowance> for connectivity::Allowance {
     }
 }
 
+/// What the coordinator learns about the month's traffic.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct TrafficReport {
+    pub(crate) allowance: Allowance,
+    /// `None` without a limit.
+    pub(crate) month: Option<MonthlyTraffic>,
+}
+
+impl TrafficReport {
+    fn new(used: u64, limit: Option<u64>) -> Self {
+        let month = limit.map(|limit| MonthlyTraffic { used, limit });
+        let allowance = match month {
+            Some(month) if month.is_exhausted() => Allowance::Exhausted,
+            Some(month) if month.left_before_reserve() == 0 => Allowance::Reserve,
+            _ => Allowance::Available,
+        };
+        Self {
+            allowance,
+            // The allowance says all about a limit of zero, which a heartbeat cannot tell from none.
+            month: month.filter(|month| month.limit > 0).map(MonthlyTraffic::rounded),
+        }
+    }
+
+    /// Returns true if a change is worth a registration, for a coordinator that takes none from heartbeats.
+    pub(crate) fn differs_much_from(self, other: Self) -> bool {
+        let ends_background =
+            |report: Self| report.month.is_some_and(|month| month.left_for_background() == 0);
+        self.allowance != other.allowance || ends_background(self) != ends_background(other)
+    }
+}
+
 /// The month's traffic does not allow a transfer.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("this node has reached its owner's limit on monthly traffic; use another node")]
@@ -121,7 +149,7 @@ pub(crate) struct Traffic {
     upload: Pacer,
     download: Pacer,
     counts: Mutex<Counts>,
-    allowance: watch::Sender<Allowance>,
+    report: watch::Sender<TrafficReport>,
     lan: Mutex<Lan>,
 }
 
@@ -135,9 +163,9 @@ impl Traffic {
         Arc::new(Self {
             upload: Pacer::new(limits.upload_rate),
             download: Pacer::new(limits.download_rate),
+            report: watch::Sender::new(TrafficReport::new(0, limits.monthly_traffic)),
             limits,
             counts: Mutex::default(),
-            allowance: watch::Sender::default(),
             lan: Mutex::default(),
         })
     }
@@ -156,14 +184,18 @@ impl Traffic {
     }
 
     pub(crate) fn allowance(&self) -> Allowance {
-        *self.allowance.borrow()
+        self.report().allowance
     }
 
-    /// Waits until the allowance differs from `known`.
-    pub(crate) async fn allowance_changed(&self, known: Allowance) {
+    pub(crate) fn report(&self) -> TrafficReport {
+        *self.report.borrow()
+    }
+
+    /// Waits until the report differs from `known`.
+    pub(crate) async fn report_changed(&self, known: TrafficReport) {
         // The sender outlives this call.
         let _is_open = self
-            .allowance
+            .report
             .subscribe()
             .wait_for(|now| *now != known)
             .await
@@ -214,16 +246,9 @@ impl Traffic {
     fn change(&self, change: impl FnOnce(&mut Counts)) {
         let mut counts = self.counts.lock();
         change(&mut counts);
-        let Some(limit) = self.limits.monthly_traffic else {
-            return;
-        };
-        let allowance = match counts.month.used.total() {
-            used if used >= limit => Allowance::Exhausted,
-            used if used >= limit - limit / RESERVE_DIVISOR => Allowance::Reserve,
-            _ => Allowance::Available,
-        };
-        self.allowance
-            .send_if_modified(|known| std::mem::replace(known, allowance) != allowance);
+        let report = TrafficReport::new(counts.month.used.total(), self.limits.monthly_traffic);
+        self.report
+            .send_if_modified(|known| std::mem::replace(known, report) != report);
     }
 
     /// Counts bytes on the line, and TCP's acknowledgements of them.

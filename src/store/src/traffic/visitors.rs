@@ -5,15 +5,10 @@ use std::sync::Arc;
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use zephyrfs_api_client::Visit;
+use zephyrfs_proto::capability::MonthlyTraffic;
 use zephyrfs_tls::{ChunkTicket, VISITOR_HOLDER};
 
-use super::{REQUEST_OVERHEAD, RESERVE_DIVISOR, Traffic, with_framing};
-
-/// Visitors get this fraction of a month's traffic.
-const SHARE_DIVISOR: u64 = 4;
-
-/// This fraction of a month's traffic is the end of their share, which only downloads that have begun may use.
-const FINISHING_DIVISOR: u64 = 10;
+use super::{REQUEST_OVERHEAD, Traffic, with_framing};
 
 /// Visitors may not use the node's remaining traffic.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
@@ -68,10 +63,10 @@ impl Traffic {
         let mut counts = self.counts.lock();
         let month = &mut counts.month;
         if let Some(limit) = self.limits.monthly_traffic {
-            let in_share = (limit / SHARE_DIVISOR).saturating_sub(month.for_visitors);
-            let before_reserve = (limit - limit / RESERVE_DIVISOR).saturating_sub(month.used.total());
-            let room = in_share.min(before_reserve);
-            if cost > room || (visit == Visit::New && room <= limit / FINISHING_DIVISOR) {
+            let used = month.used.total();
+            let traffic = MonthlyTraffic { used, limit };
+            let room = traffic.left_for_visitors(month.for_visitors);
+            if cost > room || (visit == Visit::New && room <= traffic.kept_for_begun_visits()) {
                 return Err(ShareUsedUp);
             }
         }

@@ -408,6 +408,7 @@ fn record_connectivity() -> impl Strategy<Value = Action> {
                 allowance,
                 checks: Vec::new(),
                 public_ip: has_public_ip.then(|| [203, 0, 113, 7].into()),
+                monthly_traffic: (allowance == Allowance::Reserve).then_some((60, 64)),
             },
         }];
         Action::Command(Command::RecordConnectivity(RecordConnectivity { reports }))

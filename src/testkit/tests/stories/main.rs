@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod conformance;
+mod conversions;
 mod dishonest;
 mod files;
 mod health;

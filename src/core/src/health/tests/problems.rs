@@ -53,6 +53,14 @@ fn rows_of_files() -> Vec<Row> {
             healthy().chunks(Condition::Unconfirmed, 4, 0),
             ["files_unconfirmed, 4: Chunks of files have no confirmed copy: 4"],
         ),
+        row(
+            healthy().counts(|counts| counts.conversions_awaiting_traffic = 4),
+            ["conversions_await_traffic, 4: The conversion of chunks waits for monthly traffic: 4"],
+        ),
+        row(
+            healthy().counts(|counts| counts.conversions_awaiting_sleepers = 4),
+            ["conversions_await_sleepers, 4: The conversion of chunks waits for nodes that are asleep: 4"],
+        ),
         row(degraded_for(899, TaskClass::LastCopy), [degraded]),
         row(degraded_for(900, TaskClass::Trim), [degraded]),
         row(

@@ -172,6 +172,8 @@ impl ProblemKind {
             Self::NodesKeepReturning => "Storage nodes keep returning from long absences",
             Self::FilesDegraded => "Chunks of files have too few copies",
             Self::FilesUnconfirmed => "Chunks of files have no confirmed copy",
+            Self::ConversionsAwaitTraffic => "The conversion of chunks waits for monthly traffic",
+            Self::ConversionsAwaitSleepers => "The conversion of chunks waits for nodes that are asleep",
             Self::NodesInDoubt => {
                 "Storage nodes have just stopped, miss heartbeats, owe an inventory or have failed a read"
             }
@@ -342,6 +344,13 @@ impl ProblemKind {
                  repair status` shows the progress."
             }
             Self::FilesUnconfirmed => "Uploads are incomplete, or the nodes do not confirm them.",
+            Self::ConversionsAwaitTraffic => {
+                "Nodes keep the rest of their traffic for uploads, reads and repair. The conversion goes on next \
+                 month, or when their owners raise the limit. `coordinator why file ID` names a node."
+            }
+            Self::ConversionsAwaitSleepers => {
+                "It goes on when they wake up. `coordinator why file ID` names a node."
+            }
             Self::NodesInDoubt => {
                 "Their copies still count, but may be unreadable. If this lasts, start the node or read \
                  its log."

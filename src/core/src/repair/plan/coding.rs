@@ -16,7 +16,7 @@ use crate::copies::{Layout, NodeLookup};
 use crate::id::{ChunkId, NodeId};
 use crate::placement::Purpose;
 use crate::repair::coding_rules::staying_holders;
-use crate::repair::{ChunkHealth, CodingObstacle, TaskClass, can_take_shards};
+use crate::repair::{ChunkHealth, CodingObstacle, Progress, TaskClass, can_take_shards};
 use crate::row::{ChunkCopy, ChunkRow, CopyState, Form, Shard, TaskReason};
 
 /// `Continue` if the chunk is planned like any with whole copies; otherwise the further copies that it needs.
@@ -109,7 +109,14 @@ impl<N: NodeLookup> Planner<'_, N> {
         ) {
             return self.give_way((id, row), health, target, &obstacle, is_changing);
         }
-        self.note_conversion(row);
+        if !self.admit_conversion((id, row), health, target) {
+            // A chunk that waits for the next month may have to move meanwhile.
+            return if self.wants_conversion {
+                ControlFlow::Break(None)
+            } else {
+                wait
+            };
+        }
         let staying = staying_holders(row, &health.available, topology);
         let missing = target.nodes().saturating_sub(health.counted.len());
         if missing > 0 {
@@ -209,10 +216,17 @@ impl<N: NodeLookup> Planner<'_, N> {
         if let CodingObstacle::Young { left } = obstacle {
             self.note_due(Some(self.round.now.plus(*left)));
         }
+        self.finding.summary.conversion_awaits_traffic |=
+            matches!(obstacle, CodingObstacle::ShortOfTraffic(_));
         if !row.has_shards() {
             return ControlFlow::Continue(());
         }
-        if is_changing || matches!(obstacle, CodingObstacle::BusyHolder(_)) {
+        if is_changing
+            || matches!(
+                obstacle,
+                CodingObstacle::BusyHolder(_) | CodingObstacle::ShortOfTraffic(_)
+            )
+        {
             return ControlFlow::Break(None);
         }
         if let CodingObstacle::FullHolder(holder) = obstacle {
@@ -271,7 +285,9 @@ impl<N: NodeLookup> Planner<'_, N> {
         if copies().all(|copy| copy.form == Form::Whole) {
             return ControlFlow::Continue(());
         }
-        self.note_conversion(row);
+        if !self.admit_conversion((id, row), health, Layout::new(health.wanted, 1)) {
+            return ControlFlow::Break(None);
+        }
         let lacking = whole_copies(id, row, health, purpose);
         if lacking.missing > 0 {
             return ControlFlow::Break(Some(lacking));
@@ -367,6 +383,7 @@ impl<N: NodeLookup> Planner<'_, N> {
                 .workload
                 .can_receive(node, &terms_of(node, self.round.nodes), reason)
             && self.memory.budget.allows_target(node, reason, self.round.now)
+            && Progress::Begun.is_affordable(node, row.size, self.round.nodes)
     }
 
     fn change_forms(&mut self, chunk: (&ChunkId, &ChunkRow), nodes: &[NodeId], piece: Piece) {
@@ -376,15 +393,6 @@ impl<N: NodeLookup> Planner<'_, N> {
         };
         if nodes.iter().all(is_ready) {
             self.plan_all_or_none(chunk, nodes, TaskReason::Coding, piece);
-        }
-    }
-
-    fn note_conversion(&mut self, row: &ChunkRow) {
-        if self.finding.summary.pending.is_none() {
-            self.finding
-                .summary
-                .set_pending(TaskClass::Coding, row.size, None);
-            self.finding.class = TaskClass::Coding;
         }
     }
 

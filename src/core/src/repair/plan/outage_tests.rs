@@ -316,6 +316,13 @@ impl Model {
             }
             let is_idle = plan.copies.is_empty() && plan.verifications.is_empty();
             idle_rounds = if is_idle { idle_rounds + 1 } else { 0 };
+            if is_idle {
+                // Time passes, so conversions that are stuck give up their places.
+                let later = NOW.plus(Millis::from_seconds(60));
+                self.memory
+                    .conversions
+                    .start_round(&Workload::default(), true, later);
+            }
             if idle_rounds == IDLE_ROUNDS {
                 return;
             }

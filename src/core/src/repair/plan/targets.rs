@@ -16,9 +16,11 @@ struct Transfer {
 }
 
 impl<N: NodeLookup> Planner<'_, N> {
-    /// Chooses targets for chunks that need copies for the same reason, on the same kind of nodes.
+    /// Chooses targets for chunks that need copies for the same reason, on the same kind of nodes. Conversions come one by one.
     pub(super) fn choose_targets(&mut self, to_copy: &[ChunkToCopy<'_>]) {
         let Some(&ChunkToCopy {
+            id,
+            row,
             reason,
             over_http,
             piece,
@@ -60,7 +62,9 @@ impl<N: NodeLookup> Planner<'_, N> {
                         .node(node)
                         .is_some_and(|node| node.kind().fetches_over_http()))
                 && (piece.data_shards().is_none() || nodes.node(node).is_some_and(can_take_shards))
-                && (reason != TaskReason::Rebalance || imbalance.can_take(node))
+                && (reason != TaskReason::Rebalance
+                    || imbalance.can_take(node) && self.can_afford_move(node, row.size))
+                && (reason != TaskReason::Coding || self.can_join_conversion(id, row, node))
         };
         let plans = topology.plan_copies(
             &requests,
@@ -102,6 +106,10 @@ impl<N: NodeLookup> Planner<'_, N> {
                 let after = [&chunk.kept[..], std::slice::from_ref(target)].concat();
                 topology.copies_to_keep(&after, after.len()) == after.len()
                     && self.imbalance.allows(from, target, size)
+                    && nodes
+                        .iter()
+                        .chain([target])
+                        .all(|node| self.can_afford_move(node, chunk.row.size))
                     && topology.preserves_spread(&nodes, from, target)
             }
             // A shard takes the place of a whole copy that cannot be split.
@@ -207,7 +215,13 @@ impl<N: NodeLookup> Planner<'_, N> {
             .count(target, domain, TaskKind::Replicate, reason, source.as_ref());
         self.workload.record_copy(target, id, reason);
         self.workload.queue_transfer(target, source.as_ref(), traffic);
-        self.plan.promises.push((target.clone(), piece.size(row.size)));
+        if reason == TaskReason::Coding {
+            self.memory.conversions.enter(id, row, Some(target), now);
+        }
+        if !self.memory.budget.allows(target, source.as_ref(), reason, now) {
+            self.memory.conversions.note_throttled(now);
+        }
+        self.plan.promises.push(piece.size(row.size));
         self.plan.copies.push(CopyPlan {
             chunk: id.clone(),
             target: target.clone(),

@@ -168,6 +168,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         if reason == TaskReason::Coding {
             self.memory.budget.spend(verifier, None, row.size, self.round.now);
             self.workload.queue_transfer(verifier, Some(leaving), row.size);
+            self.memory.conversions.enter(chunk, row, None, self.round.now);
         }
         self.plan.verifications.push(VerificationPlan {
             chunk: chunk.clone(),

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::row::capability::{
-    ADDRESS_CHECKS, CERTIFICATE_CA, KEPT_BACKUP, KNOWN_CAS, KNOWN_REPLICAS, NEWER_BACKUP_OF, PUBLIC_IP,
-    RELAY_PREFIX, TRAFFIC, TRAFFIC_EXHAUSTED, TRAFFIC_RESERVE,
+    ADDRESS_CHECKS, CERTIFICATE_CA, KEPT_BACKUP, KNOWN_CAS, KNOWN_REPLICAS, MONTHLY_TRAFFIC, NEWER_BACKUP_OF,
+    PUBLIC_IP, RELAY_PREFIX, TRAFFIC, TRAFFIC_EXHAUSTED, TRAFFIC_RESERVE,
 };
 use crate::row::route::{Check, Routing};
 use crate::row::{
@@ -203,7 +203,7 @@ impl NodeRow {
 
     /// Removes the irregular texts that a new [`Connectivity`](crate::row::Connectivity) replaces.
     pub(in crate::row) fn forget_connectivity_texts(&mut self) {
-        for key in [TRAFFIC, ADDRESS_CHECKS, PUBLIC_IP] {
+        for key in [TRAFFIC, MONTHLY_TRAFFIC, ADDRESS_CHECKS, PUBLIC_IP] {
             self.capabilities.remove(key);
         }
     }

@@ -3,20 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use zephyrfs_core::copies::Layout;
+use zephyrfs_core::copies::{Layout, NodeLookup as _};
 use zephyrfs_core::engine::Freshness;
-use zephyrfs_core::id::{ChunkId, FileId, Stage};
-use zephyrfs_core::repair::CodingRules;
+use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
+use zephyrfs_core::repair::{CodingRules, TrafficForecast};
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{AppliedPolicies, ChunkRow, Fate, FileRow};
+use zephyrfs_core::row::{AppliedPolicies, ChunkRow, CopyState, Fate, FileRow};
 use zephyrfs_core::units::{ByteSize, Timestamp};
-use zephyrfs_core::{ReadSet, View};
+use zephyrfs_core::{NodeMap, ReadSet, View};
 
 use crate::base::{ServiceError, has_passed};
 use crate::files::Files;
 use crate::files::stages::batches;
 
-/// Shared chunks that are remembered until their other files were seen. They take about 30 MB.
+/// Shared chunks that are remembered until their other files were seen. They take about 40 MB.
 const MAX_SHARED: usize = 100_000;
 
 /// What a change of a policy would do.
@@ -56,6 +56,8 @@ pub struct PolicyEffect {
 struct ChangedChunk {
     /// The row after the changes so far, without its copies.
     row: ChunkRow,
+    /// Registered nodes with a stored copy.
+    holders: Vec<NodeId>,
     stored: usize,
     wanted_before: usize,
     /// The copies that it has now.
@@ -64,7 +66,45 @@ struct ChangedChunk {
     unseen: u32,
 }
 
-struct Estimate {
+/// Numbers of the chunks that would be converted, and of those that the terms of nodes hold back.
+#[derive(Default)]
+struct ConversionCounts {
+    this_month: u64,
+    later: u64,
+    on_sleepers: u64,
+    on_old_nodes: u64,
+}
+
+impl ConversionCounts {
+    fn notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        if self.later > 0 {
+            notes.push(format!(
+                "The nodes' monthly traffic is enough to convert about {} of {} chunks now. The others wait for later months, or for higher limits.",
+                self.this_month,
+                self.this_month + self.later
+            ));
+        }
+        if self.on_sleepers > 0 {
+            notes.push(format!(
+                "Chunks with a copy on a node that may sleep: {}. They are converted only while it is awake, and move to other nodes.",
+                self.on_sleepers
+            ));
+        }
+        if self.on_old_nodes > 0 {
+            notes.push(format!(
+                "Chunks that stay whole, because a node with a copy cannot hold shards: {}. The figures leave them out.",
+                self.on_old_nodes
+            ));
+        }
+        notes
+    }
+}
+
+struct Estimate<'a> {
+    nodes: &'a NodeMap,
+    traffic: TrafficForecast<'a>,
+    conversions: ConversionCounts,
     effect: PolicyEffect,
     factor: usize,
     coding: CodingRules,
@@ -75,7 +115,7 @@ struct Estimate {
     shared: BTreeMap<ChunkId, ChangedChunk>,
 }
 
-impl Estimate {
+impl Estimate<'_> {
     /// Records that a file of a chunk needs other copies, or expires.
     fn change(
         &mut self,
@@ -83,11 +123,17 @@ impl Estimate {
         (old, new): (&AppliedPolicies, &AppliedPolicies),
         expires: bool,
     ) {
+        let is_registered = |id: &&NodeId| self.nodes.node(id).is_some_and(|node| !node.is_removed());
         let mut chunk = self.shared.remove(id).unwrap_or_else(|| ChangedChunk {
             row: ChunkRow {
                 replicas: Vec::new(),
                 ..row.clone()
             },
+            holders: row
+                .nodes_in(CopyState::Stored)
+                .filter(is_registered)
+                .cloned()
+                .collect(),
             stored: row.stored_strength(),
             wanted_before: row.wanted(self.factor),
             layout: Layout::new(row.wanted(self.factor), row.stored_data_shards()),
@@ -119,15 +165,37 @@ impl Estimate {
             .layout_of(id, &chunk.row, self.factor)
             .unwrap_or(whole);
         // Repair does not wait for nodes. A chunk that needs more strength or other shards gets whole copies meanwhile.
-        let needs_other_shards = chunk.layout.is_coded() && chunk.layout.data != layout.data;
+        let needs_other_shards = chunk.layout.data != layout.data;
         if self.impossible == Some(layout) && (wanted > chunk.wanted_before || needs_other_shards) {
             self.loses_shards |= chunk.layout.is_coded();
             layout = whole;
         }
+        if layout.is_coded() && !chunk.layout.is_coded() {
+            let may_sleep = |id: &NodeId| self.nodes.node(id).is_some_and(|node| node.terms.may_sleep());
+            let (sleepers, staying): (Vec<_>, Vec<_>) = chunk.holders.iter().cloned().partition(may_sleep);
+            if CodingRules::check_holders(&staying, self.nodes).is_ok() {
+                self.conversions.on_sleepers += u64::from(!sleepers.is_empty());
+            } else {
+                self.conversions.on_old_nodes += 1;
+                layout = whole;
+            }
+        }
         if wanted > 0 && chunk.stored > 0 && (layout.is_coded() || chunk.layout.is_coded()) {
-            let effect = &mut self.effect;
             let size = chunk.row.size;
-            let saved = chunk.layout.space(size).to_wire() - layout.space(size).to_wire();
+            if layout.data != chunk.layout.data {
+                let begins = self.traffic.admit(size, &chunk.holders, chunk.layout, layout);
+                self.conversions.this_month += u64::from(begins);
+                self.conversions.later += u64::from(!begins);
+            }
+            let effect = &mut self.effect;
+            // Extra copies for nodes that sleep end with the conversion too.
+            let extra = if chunk.layout.is_coded() {
+                0
+            } else {
+                chunk.holders.len().saturating_sub(chunk.layout.strength)
+            };
+            let before = Layout::new(chunk.layout.strength + extra, chunk.layout.data);
+            let saved = before.space(size).to_wire() - layout.space(size).to_wire();
             effect.saved = effect.saved.saturating_add(saved);
             effect.conversion_traffic = effect
                 .conversion_traffic
@@ -156,6 +224,7 @@ impl Estimate {
         std::mem::take(&mut self.shared)
             .iter()
             .for_each(|(id, chunk)| self.count(id, chunk));
+        self.effect.notes.splice(..0, self.conversions.notes());
         if self.loses_shards {
             let note = "Coded chunks go back to whole copies, because the nodes cannot hold the new layout.";
             self.effect.notes.insert(0, note.to_owned());
@@ -181,7 +250,11 @@ impl Files {
         let row = new.policies.0.get(prefix);
         let reprieve = row.and_then(|row| row.version_reprieve.or(row.file_reprieve));
         let ends_at = reprieve.map_or(now, |reprieve| now.plus(reprieve.lasts));
+        let nodes = self.placement.cached_node_map(None).await?;
         let mut estimate = Estimate {
+            nodes: &nodes,
+            traffic: TrafficForecast::new(&nodes),
+            conversions: ConversionCounts::default(),
             effect: PolicyEffect {
                 ends_at,
                 ends_versions_at_once: row.is_some_and(|row| row.version_reprieve.is_none()),

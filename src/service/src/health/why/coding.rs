@@ -3,7 +3,7 @@
 use zephyrfs_core::NodeMap;
 use zephyrfs_core::copies::Layout;
 use zephyrfs_core::id::{ChunkId, NodeId};
-use zephyrfs_core::repair::{CodingObstacle, assess};
+use zephyrfs_core::repair::{CodingObstacle, assess, progress_of};
 use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form};
 
 use crate::health::Health;
@@ -92,6 +92,26 @@ impl Health {
             Err(CodingObstacle::Spread { .. }) if has_surplus => Ok(()),
             checked => checked,
         };
+        let next = if is_forward {
+            wanted
+        } else {
+            Layout::new(health.wanted, 1)
+        };
+        let chunk = (row.size, health.counted.as_slice());
+        let traffic = progress_of(row).check_traffic(chunk, next, (nodes, &nodes.topology), placement);
+        let absent = rules.absent_holder((id, row), &health, nodes, policy.wanted);
+        let lasting = match &checked {
+            Err(obstacle @ (CodingObstacle::TooFewNodes { .. } | CodingObstacle::OldHolder(_)))
+                if is_forward =>
+            {
+                Some(obstacle.clone())
+            }
+            _ => None,
+        };
+        // The absence of such a node is no case for repair.
+        if let Some(obstacle) = absent.or(traffic.err()).filter(|_| health.missing == 0) {
+            return Some(Coding::Waits(lasting.unwrap_or(obstacle).to_string()));
+        }
         let obstacle = match (&nodes.brake, checked) {
             _ if row.strength_on(&health.available) < health.wanted => "its repair comes first".to_owned(),
             (_, Err(obstacle)) if is_forward => obstacle.to_string(),

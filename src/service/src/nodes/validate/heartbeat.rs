@@ -49,6 +49,7 @@ fn connectivity(report: &wire::Connectivity) -> Result<Connectivity, ServiceErro
             .map(check)
             .collect::<Result<_, _>>()?,
         public_ip,
+        monthly_traffic: (report.monthly_limit > 0).then_some((report.monthly_used, report.monthly_limit)),
     })
 }
 

@@ -39,6 +39,8 @@ const SECTIONS = {
   links_broken: "#nodes",
   poorly_spread: "#/files/healthy",
   repair_lacks_room: "#nodes",
+  conversions_await_traffic: "#nodes",
+  conversions_await_sleepers: "#nodes",
   drains_blocked: "#drains",
   repair_stopped: "#repair",
   repair_paused: "#repair",
