@@ -4,6 +4,8 @@
 //! on all possible shards at once. It therefore only yields the weights, and its engine computes the sums that are needed.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use reed_solomon_simd::engine::{DefaultEngine, Engine as _, GfElement, tables, utils};
 use reed_solomon_simd::{ReedSolomonDecoder, ReedSolomonEncoder};
@@ -12,6 +14,9 @@ use crate::shard::{BLOCK, PARITY_SHARDS, Shard};
 
 /// Bytes of each shard that are coded at a time. They stay in the processor's first cache.
 const STRIPE: usize = 8 << 10;
+
+/// Sets of shards whose weights are remembered. Each takes a few hundred bytes.
+const MAX_KNOWN_SETS: usize = 2_000;
 
 /// The shards do not fit together. Callers in this crate check that first, so it is a bug.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -62,9 +67,50 @@ pub(crate) fn encode_stripes(
 
 /// Returns the padded content. The caller passes as many distinct shards as there are data shards, each of this length.
 pub(crate) fn decode(shards: &[(Shard, &[u8])], length: usize) -> Result<Vec<u8>, CodingError> {
-    let data = shards.len();
+    let set: Vec<_> = shards.iter().map(|(shard, _)| *shard).collect();
+    let mut content = Vec::with_capacity(shards.len() * length);
+    for source in sources_for(set)?.iter() {
+        match source {
+            Source::Received(position) => content.extend_from_slice(shards[*position].1),
+            Source::Sum(weights) => add_up(
+                weights,
+                length,
+                |position, offset, width| Cow::Borrowed(&shards[position].1[offset..offset + width]),
+                |stripe| content.extend_from_slice(stripe),
+            ),
+        }
+    }
+    Ok(content)
+}
+
+/// The origin of a data shard in a set of shards.
+enum Source {
+    /// It is at this position.
+    Received(usize),
+    /// It is their sum with these weights.
+    Sum(Vec<GfElement>),
+}
+
+/// Returns the source of each data shard. The library takes longer for that than a small chunk needs, and the same sets recur.
+fn sources_for(set: Vec<Shard>) -> Result<Arc<[Source]>, CodingError> {
+    static KNOWN: Mutex<BTreeMap<Vec<Shard>, Arc<[Source]>>> = Mutex::new(BTreeMap::new());
+    let lock = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(sources) = lock().get(&set) {
+        return Ok(Arc::clone(sources));
+    }
+    let sources = compute_sources(&set)?;
+    let mut known = lock();
+    if known.len() >= MAX_KNOWN_SETS {
+        known.clear();
+    }
+    known.insert(set, Arc::clone(&sources));
+    Ok(sources)
+}
+
+fn compute_sources(set: &[Shard]) -> Result<Arc<[Source]>, CodingError> {
+    let data = set.len();
     let mut decoder = ReedSolomonDecoder::new(data, PARITY_SHARDS.into(), BLOCK)?;
-    for (position, (shard, _)) in shards.iter().enumerate() {
+    for (position, shard) in set.iter().enumerate() {
         let index = usize::from(shard.index());
         if shard.is_parity() {
             decoder.add_recovery_shard(index - data, unit_block(position))?;
@@ -74,26 +120,16 @@ pub(crate) fn decode(shards: &[(Shard, &[u8])], length: usize) -> Result<Vec<u8>
     }
     let decoded = decoder.decode()?;
 
-    let mut content = Vec::with_capacity(data * length);
-    for index in 0..data {
-        let received = shards
-            .iter()
-            .find(|(shard, _)| usize::from(shard.index()) == index);
-        if let Some((_, bytes)) = received {
-            content.extend_from_slice(bytes);
-            continue;
+    let source_of = |index: usize| {
+        if let Some(position) = set.iter().position(|shard| usize::from(shard.index()) == index) {
+            return Ok(Source::Received(position));
         }
-        let weights = decoded
+        let block = decoded
             .restored_original(index)
             .ok_or(CodingError::Incomplete(index))?;
-        add_up(
-            &weights_in(weights, data),
-            length,
-            |position, offset, width| Cow::Borrowed(&shards[position].1[offset..offset + width]),
-            |stripe| content.extend_from_slice(stripe),
-        );
-    }
-    Ok(content)
+        Ok(Source::Sum(weights_in(block, data)))
+    };
+    (0..data).map(source_of).collect()
 }
 
 /// Returns a block in which the element at this position is one, and all others are zero. If the library codes one such block for
