@@ -96,8 +96,8 @@ impl Machine {
 
     /// Returns what is visible at a mount point.
     pub fn disk(&self, number: usize) -> Disk {
-        let (mounted, below) = self.0.lock().points[number].clone();
-        mounted.unwrap_or(below)
+        let (mounted, below) = &self.0.lock().points[number];
+        mounted.as_ref().unwrap_or(below).clone()
     }
 
     /// Replaces what is mounted, and returns it.
@@ -122,16 +122,12 @@ impl Machine {
     }
 
     fn find(&self, path: &Path) -> io::Result<Handle> {
-        self.count_access(number_of(path));
-        let (disk, mut inode) = (self.disk(number_of(path)), 0);
+        let number = number_of(path);
+        self.count_access(number);
+        let disk = self.disk(number);
         let gate = Arc::clone(&disk.state().gate);
         drop(gate.read());
-        if disk.state().hangs {
-            return Err(Errno::TIMEDOUT.into());
-        }
-        for name in path.iter().skip(2) {
-            inode = *disk.state().inodes[inode].names.get(name).ok_or(Errno::NOENT)?;
-        }
+        let inode = disk.state().find(path)?;
         Ok(Handle { disk, inode })
     }
 
@@ -155,7 +151,12 @@ impl Machine {
 }
 
 fn number_of(path: &Path) -> usize {
-    path.iter().nth(1).unwrap().to_str().unwrap().parse().unwrap()
+    names_in(path).next().unwrap().parse().unwrap()
+}
+
+/// Returns the components of a path. Simulations spend much of their time on paths, and [`Path::iter`] is slower.
+fn names_in(path: &Path) -> impl Iterator<Item = &str> {
+    path.to_str().unwrap().split('/').filter(|name| !name.is_empty())
 }
 
 impl Default for Disk {
@@ -259,6 +260,20 @@ impl Disk {
 }
 
 impl DiskState {
+    fn find(&self, path: &Path) -> io::Result<usize> {
+        if self.hangs {
+            return Err(Errno::TIMEDOUT.into());
+        }
+        let mut inode = 0;
+        for name in names_in(path).skip(1) {
+            inode = *self.inodes[inode]
+                .names
+                .get(OsStr::new(name))
+                .ok_or(Errno::NOENT)?;
+        }
+        Ok(inode)
+    }
+
     fn used(&self, inode: usize) -> u64 {
         let inode = &self.inodes[inode];
         inode.content.len() as u64 + inode.names.values().map(|child| self.used(*child)).sum::<u64>()
@@ -272,7 +287,7 @@ impl FileSystem for Machine {
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         let found = self.find(path)?;
-        let is_chunk = path.components().any(|part| part.as_os_str() == "chunks");
+        let is_chunk = names_in(path).any(|name| name == "chunks");
         if is_chunk && found.disk.state().read_error == Some(Errno::ACCESS) {
             return Err(Errno::ACCESS.into());
         }
