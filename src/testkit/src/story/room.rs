@@ -24,8 +24,6 @@ const PROBE_INTERVAL: u32 = 12;
 #[derive(Debug, Default)]
 pub(super) struct Baseline {
     files: BTreeMap<String, Vec<Version>>,
-    /// The chunks that had only shards.
-    coded: BTreeSet<String>,
     upload_fits: bool,
 }
 
@@ -44,7 +42,7 @@ impl<W: World> Story<'_, W> {
         self.baseline.files = self.ledger.files.clone();
         if fill.data_shards > 1 {
             self.report.happened.insert(Kind::ChangeCoding);
-            self.await_conversion(fill).await?;
+            self.await_conversion().await?;
         }
 
         let used = self.world.used_bytes();
@@ -65,34 +63,23 @@ impl<W: World> Story<'_, W> {
         self.order(&["policies"], policy).await;
     }
 
-    /// Waits until all chunks are coded, except those with a copy on a node that sleeps. Uploads must work in the meantime.
-    async fn await_conversion(&mut self, fill: &Fill) -> Result<(), Finding> {
+    /// Waits until all chunks are coded. Uploads must work in the meantime.
+    async fn await_conversion(&mut self) -> Result<(), Finding> {
         let deadline = Instant::now() + self.beat * ROOM_TIMEOUT;
         loop {
             self.wait(PROBE_INTERVAL).await?;
             let nodes = self.world.truth();
             let is_whole = |chunk: &&String| nodes.iter().any(|node| node.chunks.contains(*chunk));
-            let (whole, coded): (Vec<_>, Vec<_>) = self.ledger.needed().partition(is_whole);
-            let Some(waiting) = whole
-                .iter()
-                .find(|chunk| self.sleeping_holders(&nodes, chunk) == 0)
-            else {
-                self.baseline.coded = coded.into_iter().cloned().collect();
+            let Some(waiting) = self.ledger.needed().find(is_whole) else {
                 return Ok(());
             };
             if Instant::now() > deadline {
-                let details = format!("{waiting} lacks its {} data shards", fill.data_shards);
-                return Property::Roomy.fails("a conversion does not end", details);
+                return Property::Roomy.fails("a conversion does not end", waiting);
             }
             if let Some(refusal) = self.probe(self.factor()).await? {
                 return Property::Roomy.fails("a conversion keeps uploads out", refusal);
             }
         }
-    }
-
-    fn sleeping_holders(&self, nodes: &[NodeTruth], chunk: &str) -> usize {
-        let holders = (0..nodes.len()).filter(|node| nodes[*node].holds(chunk));
-        holders.filter(|node| self.world.may_sleep(*node)).count()
     }
 
     /// Returns to the nodes, the policies and the files from before the events, and waits for the space. Then the limits end.
@@ -157,7 +144,14 @@ impl<W: World> Story<'_, W> {
             .sum();
         let used = self.world.used_bytes();
         if used.iter().sum::<u64>() > needed as u64 {
-            let details = format!("{needed} bytes are needed, but the nodes use {used:?}");
+            let is_wasteful =
+                |chunk: &&&String| bytes_held(&nodes, chunk) > self.bytes_needed(fill, &nodes, chunk);
+            let example = chunks.iter().find(is_wasteful).map_or_else(
+                || "garbage".to_owned(),
+                |chunk| format!("{chunk} as {}", describe_copies(&nodes, chunk)),
+            );
+            let details =
+                format!("{needed} bytes are needed, but the nodes use {used:?}, such as for {example}");
             return Property::Roomy.fails("the space does not return", details);
         }
         self.check_redundancy().await?;
@@ -174,12 +168,38 @@ impl<W: World> Story<'_, W> {
     /// Returns the bytes that a chunk may take on all disks together, by the figures of the manual.
     fn bytes_needed(&self, fill: &Fill, nodes: &[NodeTruth], chunk: &str) -> usize {
         let copies = self.factor();
-        if self.baseline.coded.contains(chunk) {
+        if fill.data_shards > 1 {
             let shards = fill.data_shards + copies - 1;
-            return shards * (BULK_CHUNK / fill.data_shards + Trailer::LENGTH);
+            return shards * shard_bytes(fill.data_shards);
         }
         // Two copies must be on nodes that never sleep.
-        let on_sleepers = self.sleeping_holders(nodes, chunk).min(copies);
-        copies.max(on_sleepers + 2) * BULK_CHUNK
+        let holders = (0..nodes.len()).filter(|node| nodes[*node].holds(chunk));
+        let on_sleepers = holders.filter(|node| self.world.may_sleep(*node)).count();
+        copies.max(on_sleepers.min(copies) + 2) * BULK_CHUNK
     }
+}
+
+const fn shard_bytes(data_shards: usize) -> usize {
+    BULK_CHUNK / data_shards + Trailer::LENGTH
+}
+
+/// Returns the size of the good files of a chunk.
+fn bytes_held(nodes: &[NodeTruth], chunk: &str) -> usize {
+    let whole = nodes.iter().filter(|node| node.chunks.contains(chunk));
+    let shards = nodes.iter().filter_map(|node| node.shards.get(chunk)).flatten();
+    let in_shards: usize = shards.map(|shard| shard_bytes(shard.data().into())).sum();
+    whole.count() * BULK_CHUNK + in_shards
+}
+
+fn describe_copies(nodes: &[NodeTruth], chunk: &str) -> String {
+    let mut copies = Vec::new();
+    for node in nodes {
+        if node.chunks.contains(chunk) {
+            copies.push(format!("whole on {}", node.id));
+        }
+        for shard in node.shards.get(chunk).into_iter().flatten() {
+            copies.push(format!("{shard} on {}", node.id));
+        }
+    }
+    copies.join(", ")
 }
