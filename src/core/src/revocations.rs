@@ -2,9 +2,11 @@
 //!
 //! A revocation deletes the row of a token or link. So a missing row counts as revoked, but only in a state that once had it.
 
+mod files;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::id::NodeId;
+use crate::id::{FileId, NodeId};
 use crate::row::{
     DesiredState, History, NamedRow, ObservedState, Policies, PolicyRow, Publicity, Row, TokenKind,
 };
@@ -32,6 +34,7 @@ pub struct Grants {
     named: BTreeMap<String, NamedRow>,
     nodes: BTreeMap<NodeId, DesiredState>,
     policies: Policies,
+    files: files::Files,
 }
 
 impl Grants {
@@ -41,8 +44,10 @@ impl Grants {
         match row {
             Row::Named(_, NamedRow::Token(token)) if token.kind == TokenKind::TicketKey => {}
             Row::Named(id, row @ (NamedRow::Token(_) | NamedRow::Link(_))) => {
+                self.files.add_link(&id, &row);
                 self.named.insert(id, row);
             }
+            Row::File(id, file) => self.files.add(&id, &file),
             Row::Node(id, node) => {
                 self.nodes.insert(id, node.desired);
             }
@@ -86,6 +91,7 @@ pub struct Revocations {
     named: BTreeMap<String, Option<NamedRow>>,
     removed_nodes: BTreeMap<NodeId, DesiredState>,
     policies: BTreeMap<String, PolicyRow>,
+    withheld: BTreeSet<FileId>,
     descriptions: BTreeSet<String>,
 }
 
@@ -99,6 +105,7 @@ impl Revocations {
         self.learn_removed_nodes(backup, other);
         if other.has_seen(backup.complete_until(), backup) {
             self.learn_publicity(backup, other);
+            self.learn_removed_files(backup, other);
         }
         true
     }
@@ -174,7 +181,7 @@ impl Revocations {
 
     /// Returns true if the backup stays as it is.
     pub fn is_empty(&self) -> bool {
-        self.descriptions.is_empty()
+        self.descriptions.is_empty() && self.withheld.is_empty()
     }
 
     /// Names what stays revoked.
@@ -187,6 +194,11 @@ impl Revocations {
         match row {
             Row::Named(id, _) if self.named.contains_key(&id) => None,
             Row::Policy(prefix, _) if self.policies.contains_key(&prefix) => None,
+            Row::File(id, mut file) if self.withheld.contains(&id) => {
+                // No policy publishes such a file, and every data version has this mark.
+                file.provenance.is_unproven = true;
+                Some(Row::File(id, file))
+            }
             Row::Node(id, mut node) => {
                 if let Some(removed @ DesiredState::Removed { at, .. }) = self.removed_nodes.get(&id) {
                     node.desired = removed.clone();
@@ -236,10 +248,10 @@ mod tests {
     use super::{Grants, Lineage, Revocations};
     use crate::id::RequestId;
     use crate::row::{
-        DesiredState, Fingerprint, Gap, History, Link, LinkOperation, LinkRow, NamedRow, NodeRow, PolicyRow,
-        Publicity, Row, TokenKind, TokenRow,
+        AppliedPolicies, DesiredState, FileRow, Fingerprint, Gap, History, Link, LinkOperation, LinkRow,
+        NamedRow, NodeRow, PolicyRow, Provenance, Publicity, Row, TokenKind, TokenRow,
     };
-    use crate::units::{AppliedIndex, Timestamp};
+    use crate::units::{AppliedIndex, ByteSize, Timestamp};
 
     const fn at(millis: u64) -> Timestamp {
         Timestamp::from_millis(millis)
@@ -270,6 +282,11 @@ mod tests {
     fn state(cluster_id: &str, time: u64, rows: &[Row]) -> Grants {
         let mut grants = Grants::default();
         rows.iter().cloned().for_each(|row| grants.add(row));
+        for row in rows {
+            if let Row::File(id, file) = row {
+                grants.add_if_shared(id.clone(), file);
+            }
+        }
         grants.lineage = Lineage {
             cluster_id: cluster_id.to_owned(),
             index: AppliedIndex::new(time),
@@ -379,5 +396,71 @@ mod tests {
         ] {
             assert_eq!(restore(&rows, &backup, &other), kept, "{name}");
         }
+    }
+
+    fn file(id: &str, hash: &str, created_at: u64) -> Row {
+        let row = FileRow {
+            name: String::new(),
+            size: ByteSize::ZERO,
+            hash: hash.into(),
+            owner: None,
+            created_at: at(created_at),
+            chunks: std::sync::Arc::new([]),
+            attributes: None,
+            policies: AppliedPolicies::default(),
+            provenance: Provenance::default(),
+            metadata: None,
+        };
+        Row::File(id.into(), row)
+    }
+
+    fn link_to(file: &str) -> Row {
+        let row = LinkRow {
+            link: Link {
+                file: file.into(),
+                operation: LinkOperation::Read,
+                named_since: Some(at(1)),
+            },
+            created_at: at(1),
+            expires_at: at(99),
+        };
+        Row::Named(file.to_owned(), NamedRow::Link(row))
+    }
+
+    #[test]
+    fn file_that_was_taken_back_returns_unreadable_for_strangers() {
+        let unchanged = [
+            policy("site/", Publicity::On),
+            file("site/kept", "h", 1),
+            link_to("site/kept"),
+            link_to("deleted"),
+            link_to("album/"),
+        ];
+        let earlier = [
+            "site/deleted",
+            "site/reused",
+            "site/returned",
+            "deleted",
+            "album/deleted",
+        ];
+        let rows = [&unchanged[..], &earlier.map(|id| file(id, "h", 1))].concat();
+        let later = [file("site/reused", "other", 15), file("site/returned", "h", 15)];
+        let newer = [&unchanged[..], &later].concat();
+        let backup = state("a", 10, &rows);
+
+        let mut public = Vec::new();
+        let mut links = Vec::new();
+        for row in restore(&rows, &backup, &state("a", 20, &newer)) {
+            match row {
+                Row::File(id, file) if backup.policies.publicity(&id).covers(&file) => {
+                    public.push(id.to_string())
+                }
+                Row::Named(id, _) => links.push(id),
+                _ => {}
+            }
+        }
+        assert_eq!(public, ["site/kept", "site/returned"]);
+        assert_eq!(links, ["site/kept"]);
+        assert_eq!(restore(&rows, &backup, &state("a", 5, &unchanged)), rows);
     }
 }

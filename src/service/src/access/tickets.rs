@@ -377,7 +377,7 @@ impl Access {
             && row.is_some_and(|row| row.provenance.is_unproven)
         {
             return Ok(Some(format!(
-                "{name} may not read {}: its author only named the chunks; store it with `coordinator file put`",
+                "{name} may not read {}: its author only named the chunks, or a restore has withheld it; store it with `coordinator file put`",
                 file.describe()
             )));
         }

@@ -25,7 +25,7 @@ use zephyrfs_tls::{Connector, unverified};
 
 use super::collect::{Collected, Waiting, collect, listen};
 use super::rehearse::through_replicas;
-use super::revocations::{RevocationArgs, Search, grants_of_sealed};
+use super::revocations::{RevocationArgs, Search, grants_of_sealed, with_shared_files};
 use crate::config::{Config, ConfigArgs, DatabaseEngine, TlsMode};
 use crate::tools::exchange::{Source, import_rows};
 use crate::tools::settings;
@@ -280,6 +280,8 @@ impl RecoverCommand {
             Default::default()
         } else {
             let grants = grants_of_sealed(&file, &name, &key)?;
+            let grants =
+                with_shared_files(grants, || Ok(sealed::open(&file, &name, &key).map_err(local)?.1))?;
             let mut search =
                 Search::begin(config, grants, contents.header.created_at, revocations, output).await?;
             search.compare_sealed(&newer, &key, output);

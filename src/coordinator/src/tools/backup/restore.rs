@@ -16,7 +16,7 @@ use zephyrfs_service::dump_file::{DumpEntry, DumpReadError, DumpReader};
 
 use super::difference::Difference;
 use super::list::stored;
-use super::revocations::{RevocationArgs, Search, grants_of_stored};
+use super::revocations::{RevocationArgs, Search, grants_of_stored, with_shared_files};
 use crate::config::{Config, ConfigArgs};
 use crate::tools::exchange::{CurrentData, Source, import_rows};
 use crate::tools::settings;
@@ -153,6 +153,7 @@ impl RestoreCommand {
             return Ok(Default::default());
         }
         let grants = grants_of_stored(store, backup)?;
+        let grants = with_shared_files(grants, || store.read(&backup.name).map_err(super::recover::local))?;
         let mut search =
             Search::begin(config, grants, backup.created_at(), &self.revocations, output).await?;
         // During a dry run, the cluster may still have the port.

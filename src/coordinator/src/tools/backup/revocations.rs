@@ -12,6 +12,7 @@ use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
 use zephyrfs_client::EncryptionKey;
 use zephyrfs_core::revocations::{Grants, Lineage, Revocations};
+use zephyrfs_core::row::Row;
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_postgres::Access;
 use zephyrfs_service::backups::{BackupError, BackupStore, Description, Location, StoredBackup, sealed};
@@ -32,7 +33,7 @@ pub(super) struct RevocationArgs {
     /// next to the new data and the backups]
     #[arg(long, value_name = "DIR|URL", env = "REPLACED_DATA", hide_env_values = true)]
     replaced_data: Vec<PathBuf>,
-    /// Make tokens, certificates, links, nodes and public folders valid again that were revoked after the backup
+    /// Make tokens, certificates, links, nodes and public access valid again that were revoked after the backup
     #[arg(long, conflicts_with = "replaced_data")]
     pub(super) undo_revocations: bool,
 }
@@ -94,6 +95,22 @@ pub(super) fn grants_of_sealed(file: &File, name: &str, key: &EncryptionKey) -> 
         ..Lineage::default()
     };
     grants_of(dump, lineage)
+}
+
+/// Completes the grants of the backup to restore, which `open` reads again.
+pub(super) fn with_shared_files(
+    mut grants: Grants,
+    open: impl FnOnce() -> Result<DumpReader<Box<dyn Read>>, CliError>,
+) -> Result<Grants, CliError> {
+    if grants.shares_files() {
+        let mut dump = open()?;
+        while let DumpEntry::Row(row) = dump.next().map_err(local)? {
+            if let Row::File(id, file) = row {
+                grants.add_if_shared(id, &file);
+            }
+        }
+    }
+    Ok(grants)
 }
 
 async fn grants_of_data(data: CurrentData) -> Result<Grants, CliError> {
@@ -329,6 +346,17 @@ impl<'c> Search<'c> {
         if !self.sources.is_empty() {
             let sources = display::escaped(&self.sources.join(" and "));
             text = format!("Revocations that stay, from {sources}: {}\n", kept.render());
+        }
+        let mut withheld = Names::default();
+        for id in self.revocations.withheld_files() {
+            withheld.add(id.as_str());
+        }
+        if self.revocations.withheld_files().next().is_some() {
+            text += &format!(
+                "Public files that were deleted or moved after the backup: {}\nThey return, but only callers without a prefix \
+                 can read them until they are stored again. To publish them all, restore with --undo-revocations.\n",
+                withheld.render()
+            );
         }
         if !self.has_replaced_data {
             text += "The replaced data was not found, so revocations that no backup knows are undone. Repeat them, or name that data with --replaced-data.\n";
