@@ -98,6 +98,11 @@ impl<'w> Session<'w> {
         {
             path.remove(0);
         }
+        self.respell(path).await
+    }
+
+    /// Replaces each typed name that is not stored by its only look-alike.
+    pub(crate) async fn respell(&mut self, path: &mut String) -> Result<(), CliError> {
         if !path.is_ascii() {
             *path = self.catalogue()?.stored_spelling(path).await?;
         }

@@ -224,8 +224,9 @@ pub(super) async fn put(mut args: PutArgs, session: &mut Session<'_>) -> Result<
     if let Some(to) = &mut args.to {
         session.resolve_target(to).await?;
     }
-    if let Some(id) = &args.id {
+    if let Some(id) = &mut args.id {
         session.has_twin(id, id).await?;
+        session.respell(id).await?;
     }
 
     let exclusions = args.exclusions(session)?;
@@ -291,11 +292,8 @@ async fn put_input(
         } else {
             files.check_name(id).await?;
         }
-        let look_alike = files.look_alike_notice(id).await?;
         let storing = input.read(async |content| Box::pin(files.put_stream(id, content, &options)).await);
-        let mut report = storing.await??;
-        report.notices.extend(look_alike);
-        Ok(report)
+        Ok(storing.await??)
     };
     let report = Box::pin(with_bar(session, &args.keys, store)).await??;
     let stored_id = report.changes.first().map(|file| file.id.as_str());

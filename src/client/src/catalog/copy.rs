@@ -4,9 +4,11 @@ use futures::{StreamExt as _, stream};
 use zephyrfs_api_client::ClientError;
 use zephyrfs_cipher::key_id_of;
 use zephyrfs_proto::coordinator::ComposeFileRequest;
+use zephyrfs_runtime::prefix::Prefix;
 
 use super::folders::{REQUESTS, prefix_of};
 use super::listing::{Version, Versions, When};
+use super::rules::encryption::folder_of;
 use super::rules::moves::{MoveRules, Placement};
 use super::rules::names::Taken;
 use super::rules::policies::PolicyComparison;
@@ -119,7 +121,9 @@ impl Files {
             existing,
             taken,
         };
-        let notices = Box::pin(copying.settle_policies(&files)).await?;
+        let about_encryption = Box::pin(copying.encryption_notice(&files)).await?;
+        let mut notices = Box::pin(copying.settle_policies(&files)).await?;
+        notices.extend(about_encryption);
         let mut report = copying.run(files).await;
         // Nothing is lost if nothing has arrived, but policies that were set stay.
         if options.with_policies || report.failures.is_empty() || !report.changes.is_empty() {
@@ -172,6 +176,31 @@ fn folder_like(id: &str, prefix: &str) -> Option<String> {
 impl Copying<'_> {
     fn new_id(&self, id: &str) -> String {
         id.replacen(&self.source, &self.target, 1)
+    }
+
+    /// Returns a notice if plain files join encrypted ones. That is no refusal, because the nodes have their content already.
+    async fn encryption_notice(&self, entries: &Versions) -> Result<Option<String>, ClientError> {
+        let is_plain = |version: &Version| version.kind == Kind::File && key_id_of(&version.hash).is_none();
+        let folder = if self.is_folder {
+            Some(self.target.as_str())
+        } else {
+            folder_of(&self.target)
+        };
+        let Some(folder) = folder.filter(|folder| !self.source.starts_with(folder)) else {
+            return Ok(None);
+        };
+        let Some((plain, _)) = entries.iter().find(|(_, version)| is_plain(version)) else {
+            return Ok(None);
+        };
+        let encrypted = self.transfer.encrypted_files_of(folder).await?;
+        let Some(other) = encrypted.iter().find(|file| !entries.contains_key(&file.file_id)) else {
+            return Ok(None);
+        };
+        Ok(Some(format!(
+            "{} stays unencrypted, unlike {}; `coordinator key rotate --include-plain` encrypts it",
+            self.new_id(plain),
+            other.file_id
+        )))
     }
 
     /// Takes the policies along if the options say so. Returns notices about that, and about the settings that are lost.
@@ -233,6 +262,17 @@ impl Copying<'_> {
             {
                 policy.written.clone_from(&prefix);
                 policy.prefix = prefix;
+            }
+        }
+        // The coordinator refuses a name that is not in use yet, but begins other ids.
+        for policy in &mut planned {
+            let folder = prefix_of(&policy.written);
+            if self.is_folder
+                && matches!(Prefix::parse(&policy.written), Prefix::Name(_))
+                && api.entries(&policy.written).has_items().await?
+                && !api.entries(&folder).has_items().await?
+            {
+                policy.written = folder;
             }
         }
         for (id, version) in entries {

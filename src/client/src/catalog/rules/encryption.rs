@@ -88,13 +88,20 @@ impl Transfer {
         )))
     }
 
-    /// Returns the [notice](Self::key_notice) for a new entry in a folder, judging by the folder's first files. If it has none
-    /// yet, the nearest folder around it decides.
+    /// Returns the [notice](Self::key_notice) for a new entry in a folder.
     pub(crate) async fn key_notice_for(
         &self,
-        mut prefix: &str,
+        prefix: &str,
         options: &StoreOptions,
     ) -> Result<Option<String>, ClientError> {
+        let telling = self.encrypted_files_of(prefix).await?;
+        let foreign = telling.iter().find(|file| self.lacks_key_of(file));
+        foreign.map(|file| self.key_notice(file, options)).transpose()
+    }
+
+    /// Returns those of a folder's first files which show that it is meant to be encrypted. If it has no files yet, the nearest
+    /// folder around it decides.
+    pub(crate) async fn encrypted_files_of(&self, mut prefix: &str) -> Result<Vec<FileSummary>, ClientError> {
         let sample = loop {
             let sample = match self
                 .api
@@ -104,7 +111,7 @@ impl Transfer {
                 .await
             {
                 Ok(sample) => sample,
-                Err(error) if is_refused_lookup(&error) => return Ok(None),
+                Err(error) if is_refused_lookup(&error) => return Ok(Vec::new()),
                 Err(error) => return Err(error),
             };
             match folder_of(prefix) {
@@ -115,9 +122,8 @@ impl Transfer {
         // One encrypted subfolder among plain files says nothing about the folder itself.
         let is_all_encrypted = sample.iter().all(is_encrypted);
         let is_direct = |file: &FileSummary| folder_of(&file.file_id) == Some(prefix);
-        let mut telling = sample.iter().filter(|file| is_all_encrypted || is_direct(file));
-        let foreign = telling.find(|file| self.lacks_key_of(file));
-        foreign.map(|file| self.key_notice(file, options)).transpose()
+        let is_telling = |file: &FileSummary| is_encrypted(file) && (is_all_encrypted || is_direct(file));
+        Ok(sample.into_iter().filter(is_telling).collect())
     }
 }
 

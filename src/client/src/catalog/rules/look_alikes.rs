@@ -163,14 +163,6 @@ impl Files {
     pub async fn stored_spelling(&self, path: &str) -> Result<String, ClientError> {
         stored_spelling(&self.api(), path).await
     }
-
-    /// Returns a notice if a file with this id would add a name that looks like a stored one.
-    ///
-    /// # Errors
-    /// The error of a request.
-    pub async fn look_alike_notice(&self, id: &str) -> Result<Option<String>, ClientError> {
-        notice_for(&self.api(), id).await
-    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, BufReader, Read};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -32,6 +33,8 @@ pub(super) struct LocalFolder {
     pub(super) exclusions: Exclusions,
     /// Ids of the entries that cannot be stored.
     pub(super) skipped: Vec<String>,
+    /// Ids of the subfolders that are on another file system than their parents.
+    pub(super) mount_points: Vec<String>,
 }
 
 impl LocalFolder {
@@ -151,6 +154,7 @@ impl LocalFiles {
             exclusions: exclusions.clone(),
             path: path.to_owned(),
             skipped: Vec::new(),
+            mount_points: Vec::new(),
         };
         let mut found = Self::single(
             path,
@@ -172,11 +176,20 @@ impl LocalFiles {
                 name
             }
         };
+        // The devices of the folders on the way to the latest entry.
+        let mut devices = vec![metadata.dev()];
         let walk = WalkDir::new(path).min_depth(1).sort_by_file_name().into_iter();
         for entry in walk.filter_entry(|entry| !exclusions.contains(&below(entry))) {
             match entry.and_then(|entry| Ok((entry.metadata()?, entry))) {
                 Ok((metadata, entry)) => {
                     let id = format!("{}{}", folder.prefix, below(&entry));
+                    if metadata.is_dir() {
+                        devices.truncate(entry.depth());
+                        if devices.last() != Some(&metadata.dev()) {
+                            folder.mount_points.push(id.clone());
+                        }
+                        devices.push(metadata.dev());
+                    }
                     let (kind, size) = match metadata.file_type() {
                         kind if kind.is_dir() => (Kind::Folder, 0),
                         kind if kind.is_symlink() => (Kind::Link, 0),

@@ -9,7 +9,9 @@ use zephyrfs_api_client::api::FolderQuery;
 use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
 
 use super::local_files::{LocalFiles, LocalFolder};
-use crate::catalog::folders::{Entry, REQUESTS, count_files};
+use super::stamps::Stamps;
+use super::unmounted::{Emptied, MountPoints, is_users_file};
+use crate::catalog::folders::{Entry, REQUESTS};
 use crate::catalog::rules::encryption::{folder_of, is_encrypted, refuse_exchange, require_plain};
 use crate::catalog::rules::look_alikes::{LookAlikes, notice_for};
 use crate::catalog::rules::names::Taken;
@@ -25,7 +27,7 @@ pub(super) struct Comparison {
     /// Entries that a mirror deletes.
     pub(super) extra: Vec<Entry>,
     /// Entries that it deletes only with a confirmation, by the local subfolder that has become empty.
-    pub(super) emptied: BTreeMap<String, Vec<Entry>>,
+    pub(super) emptied: BTreeMap<String, Emptied>,
     /// Entries that exist on both sides and have all their copies.
     pub(super) healthy: HashMap<String, Healthy>,
     /// A failure for each name that is already stored as both a file and a folder.
@@ -90,7 +92,8 @@ impl DoubleNames {
 struct Comparing<'c> {
     writer: &'c Writer,
     /// Ids of the local entries.
-    local_ids: BTreeSet<&'c str>,
+    local_ids: &'c BTreeSet<&'c str>,
+    mount_points: MountPoints<'c>,
     /// Some of them are regular files.
     has_content: bool,
     /// Stored entries without a local one that are not deleted.
@@ -103,21 +106,24 @@ struct Comparing<'c> {
 
 /// The findings in one stored folder.
 #[derive(Default)]
-struct StoredFolder {
+struct StoredFolder<'c> {
     /// Number of its files and links.
     files: usize,
-    /// Number of its entries that also exist locally.
-    common: usize,
+    /// Ids of its entries that also exist locally.
+    common: BTreeSet<&'c str>,
     extra: Vec<Entry>,
+    /// The contents of the users' files among them.
+    extra_contents: HashMap<String, blake3::Hash>,
     /// Ids of the encrypted files among them.
     encrypted_extra: BTreeSet<String>,
     double_names: DoubleNames,
-    /// A file whose key the writer lacks.
-    with_other_key: Option<FileSummary>,
+    /// For each folder in it, the first file whose key the writer lacks.
+    with_other_key: BTreeMap<String, FileSummary>,
+    has_plain_content: bool,
     refusal: Option<ClientError>,
 }
 
-impl Comparing<'_> {
+impl<'c> Comparing<'c> {
     async fn compare_folder(&mut self, folder: &LocalFolder) -> Result<(), ClientError> {
         let writer = self.writer;
         let Writer {
@@ -135,6 +141,7 @@ impl Comparing<'_> {
             return Err(refusal);
         }
 
+        let with_other_key = self.file_with_other_key(folder, &stored).cloned();
         let id = folder.prefix.trim_end_matches('/');
         if !stored.extra.is_empty() && self.is_locally_empty(&folder.prefix) {
             return Err(ClientError::Invalid(format!(
@@ -151,20 +158,45 @@ impl Comparing<'_> {
         {
             return Err(refuse_exchange(encrypted));
         }
-        // The folder's own entry is a local one too.
-        let has_new_names = self.local_names(&folder.prefix).count() + 1 > stored.common;
-        if let Some(file) = &stored.with_other_key
+        if let Some(file) = &with_other_key
             && self.has_content
-            && (has_new_names || writer.key().is_some())
         {
             self.result.notices.push(transfer.key_notice(file, options)?);
         }
-        self.set_emptied_aside(&mut stored.extra);
+        self.set_emptied_aside(&mut stored.extra, &stored.extra_contents);
         if !options.dry_run && options.max_delete.is_none() {
             transfer.confirm_deletion(id, &stored.extra, stored.files)?;
         }
         self.result.extra.append(&mut stored.extra);
         Ok(())
+    }
+
+    /// Returns a stored file which suggests that the writer has forgotten a key, or named a wrong one.
+    fn file_with_other_key<'s>(
+        &self,
+        folder: &LocalFolder,
+        stored: &'s StoredFolder<'_>,
+    ) -> Option<&'s FileSummary> {
+        let gets_new_names = |prefix: &str| {
+            let later = self
+                .local_ids
+                .range::<str, _>((Bound::Excluded(prefix), Bound::Unbounded));
+            let mut inside = later.take_while(|id| id.starts_with(prefix));
+            inside.any(|id| !stored.common.contains(*id))
+        };
+        let (_, first) = stored.with_other_key.first_key_value()?;
+        if self.writer.key().is_some() {
+            return Some(first);
+        }
+        if !stored.has_plain_content {
+            return gets_new_names(&folder.prefix).then_some(first);
+        }
+        // An encrypted subfolder among plain files says nothing about the rest.
+        let found = stored
+            .with_other_key
+            .iter()
+            .find(|(prefix, _)| gets_new_names(prefix));
+        found.map(|(_, file)| file)
     }
 
     /// Returns the paths of the local entries in a folder.
@@ -175,30 +207,29 @@ impl Comparing<'_> {
         later.map_while(move |id| id.strip_prefix(prefix))
     }
 
-    /// Returns true if a local folder looks like a mount point without its disk.
+    /// Returns true if a local folder has no entry at all.
     fn is_locally_empty(&self, prefix: &str) -> bool {
         // A new disk has this folder.
         self.local_ids.contains(prefix) && self.local_names(prefix).all(|name| name == "lost+found/")
     }
 
-    /// Takes the files of the subfolders that have become empty out of the deletions.
-    fn set_emptied_aside(&mut self, extra: &mut Vec<Entry>) {
-        let mut by_folder = BTreeMap::<String, Vec<Entry>>::new();
+    /// Takes the files of the folders that seem to lack their disks out of the deletions.
+    fn set_emptied_aside(&mut self, extra: &mut Vec<Entry>, contents: &HashMap<String, blake3::Hash>) {
+        let mut by_folder = BTreeMap::<String, Emptied>::new();
         for entry in std::mem::take(extra) {
-            let mut folders = entry.id.match_indices('/').map(|(slash, _)| &entry.id[..=slash]);
-            match folders
-                .find(|folder| self.is_locally_empty(folder))
-                .map(str::to_owned)
-            {
-                Some(folder) => by_folder.entry(folder).or_default().push(entry),
-                None => extra.push(entry),
-            }
+            let Some(id) = self.mount_points.around(&entry.id) else {
+                extra.push(entry);
+                continue;
+            };
+            let folder = by_folder.entry(id.to_owned()).or_default();
+            folder.contents.extend(contents.get(&entry.id).copied());
+            folder.entries.push(entry);
         }
-        for (folder, entries) in by_folder {
-            if count_files(&entries) == 0 {
-                extra.extend(entries);
+        for (id, folder) in by_folder {
+            if folder.contents.is_empty() {
+                extra.extend(folder.entries);
             } else {
-                self.result.emptied.insert(folder, entries);
+                self.result.emptied.insert(id, folder);
             }
         }
     }
@@ -209,20 +240,22 @@ impl Comparing<'_> {
         folder: &LocalFolder,
         file: FileSummary,
         entry: &FolderEntry,
-        stored: &mut StoredFolder,
+        stored: &mut StoredFolder<'c>,
     ) {
         let options = &self.writer.options;
         stored.files += usize::from(Kind::of(file.attributes.as_ref()) != Kind::Folder);
         stored.double_names.add(&file.file_id);
+        stored.has_plain_content |= file.file_size > 0 && !is_encrypted(&file);
+        let parent = folder_of(&file.file_id).unwrap_or_default();
         if self.writer.compares_keys
-            && stored.with_other_key.is_none()
+            && !stored.with_other_key.contains_key(parent)
             && !folder.spares(&file.file_id)
             && self.writer.transfer.lacks_key_of(&file)
         {
-            stored.with_other_key = Some(file.clone());
+            stored.with_other_key.insert(parent.to_owned(), file.clone());
         }
-        if self.local_ids.contains(file.file_id.as_str()) {
-            stored.common += 1;
+        if let Some(id) = self.local_ids.get(file.file_id.as_str()).copied() {
+            stored.common.insert(id);
             if options.keep_encrypted && stored.refusal.is_none() {
                 stored.refusal = require_plain(&file).err();
             }
@@ -242,6 +275,10 @@ impl Comparing<'_> {
         } else if options.mirror && !folder.spares(&file.file_id) {
             if options.keep_encrypted && is_encrypted(&file) {
                 stored.encrypted_extra.insert(file.file_id.clone());
+            }
+            if is_users_file(&file.file_id) {
+                let content = digest(&entry.content_id, &file.file_hash);
+                stored.extra_contents.insert(file.file_id.clone(), content);
             }
             stored.extra.push(Entry::of(file));
         } else {
@@ -308,7 +345,11 @@ impl Comparing<'_> {
 ///
 /// Local entries that would begin a clash with a stored one are turned into failures. In a mirror, stored ones that are about to be
 /// deleted do not count.
-pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<Comparison, ClientError> {
+pub(super) async fn compare(
+    writer: &Writer,
+    local: &mut LocalFiles,
+    stamps: &Stamps,
+) -> Result<Comparison, ClientError> {
     let transfer = &writer.transfer;
     let named = named_ids(local);
     if writer.options.keep_encrypted {
@@ -322,9 +363,11 @@ pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<C
             .try_for_each_concurrent(REQUESTS, |id| async move { transfer.require_plain(&id).await })
             .await?;
     }
+    let local_ids: BTreeSet<&str> = local.files.iter().filter_map(|file| file.id.as_deref()).collect();
     let mut comparing = Comparing {
         writer,
-        local_ids: local.files.iter().filter_map(|file| file.id.as_deref()).collect(),
+        local_ids: &local_ids,
+        mount_points: MountPoints::new(&local_ids, stamps),
         has_content: local.files.iter().any(|file| file.kind() == Kind::File),
         staying: Taken::default(),
         double_names: BTreeSet::new(),
@@ -363,7 +406,8 @@ pub(super) async fn compare(writer: &Writer, local: &mut LocalFiles) -> Result<C
             .range::<str, _>((Bound::Excluded(entry.id.as_str()), Bound::Unbounded));
         !entry.id.ends_with('/') || later.next().is_none_or(|next| !next.starts_with(&entry.id))
     };
-    for entries in result.emptied.values_mut().chain([&mut result.extra]) {
+    let of_emptied = result.emptied.values_mut().map(|folder| &mut folder.entries);
+    for entries in of_emptied.chain([&mut result.extra]) {
         entries.retain(is_deleted);
     }
     // A write does not make an existing clash worse.

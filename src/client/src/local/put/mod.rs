@@ -7,16 +7,18 @@ mod pipe;
 mod pipeline;
 mod single;
 mod stamps;
+mod unmounted;
 
-use std::collections::BTreeMap;
+use std::collections::HashSet;
 use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::Bytes;
 use serde::Serialize;
 use zephyrfs_api_client::ClientError;
+use zephyrfs_runtime::panics::blocking;
 
-use crate::catalog::folders::{Entry, count_files};
+use crate::catalog::folders::count_files;
 use crate::put::options::StoreOptions;
 use crate::put::source::LocalFile;
 use crate::put::writer::Writer;
@@ -128,28 +130,37 @@ impl Files {
         }
         let writer = Writer::new(self, options, None).await?;
         let transfer = &writer.transfer;
+        let mut stamps = Stamps::new(&writer, &local.folders);
+        let load = move || {
+            stamps.load();
+            stamps
+        };
+        let stamps = blocking(load).await?;
         let Comparison {
             mut extra,
             emptied,
             healthy,
             clashes,
             notices,
-        } = mirror::compare(&writer, &mut local).await?;
+        } = mirror::compare(&writer, &mut local, &stamps).await?;
         let mut report = Report {
             failures: std::mem::take(&mut local.failures),
             notices,
             ..Report::default()
         };
         check_deletions(count_files(&extra), options, &mut report)?;
-        let unconfirmed = confirm_emptied(emptied, &mut extra, options);
         for path in &local.skipped {
             report.add(path.display().to_string(), 0, Outcome::Skipped);
         }
 
         transfer.start(local.files.iter().map(|file| file.size).sum());
-        let stamps = Stamps::new(&writer, &local.folders);
-        let storing = pipeline::store_all(&writer, local.files, healthy, stamps, &mut report);
-        Box::pin(storing).await?;
+        let mut sought = HashSet::new();
+        for folder in emptied.values() {
+            sought.extend(folder.contents.iter().copied());
+        }
+        let storing = pipeline::store_all(&writer, local.files, healthy, stamps, sought, &mut report);
+        let missing = Box::pin(storing).await?;
+        let unconfirmed = unmounted::confirm(emptied, &missing, options.max_delete, &mut extra);
         writer.sum_up(&mut report);
 
         let mut failures = report.failures.iter();
@@ -178,29 +189,6 @@ fn check_deletions(count: usize, options: &StoreOptions, report: &mut Report) ->
         report.notices.push(refusal);
     }
     Ok(())
-}
-
-/// Adds the files of the subfolders that have become empty to the deletions, if the limit covers them all. Otherwise they stay, and
-/// each subfolder is a failure.
-fn confirm_emptied(
-    emptied: BTreeMap<String, Vec<Entry>>,
-    extra: &mut Vec<Entry>,
-    options: &StoreOptions,
-) -> Vec<(String, ClientError)> {
-    let in_emptied: usize = emptied.values().map(|entries| count_files(entries)).sum();
-    let total = count_files(extra) + in_emptied;
-    if options.max_delete.is_some_and(|max| total <= max) {
-        extra.extend(emptied.into_values().flatten());
-        return Vec::new();
-    }
-    let refuse = |folder: String| {
-        let reason = format!(
-            "{folder} is empty on this machine, as if its disk were not mounted, so its stored files were kept; \
-             to delete them, repeat the command with --max-delete {total}"
-        );
-        (folder, ClientError::Refused(reason))
-    };
-    emptied.into_keys().map(refuse).collect()
 }
 
 /// Returns true if a file of a folder was deleted after it had been found. Its stored version stays. Unlike other failures, this

@@ -4,7 +4,7 @@
 //! and commit them. Channels join the steps. In a chain of streams, a step would not be polled while the next one is busy, and
 //! its requests would time out.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use zephyrfs_api_client::ClientError;
 use zephyrfs_runtime::panics::blocking;
 
-use super::mirror::Healthy;
+use super::mirror::{Healthy, content_of};
 use super::stamps::Stamps;
 use crate::content::attributes::Kind;
 use crate::content::chunking::ChunkFormat;
@@ -53,26 +53,33 @@ struct Pipeline<'w> {
     /// The stored files that need no upload if the local ones are equal.
     healthy: &'w HashMap<String, Healthy>,
     stamps: Arc<Stamps>,
+    /// The contents that the caller looks for, and that no local file has had so far.
+    sought: Mutex<HashSet<blake3::Hash>>,
     report: Mutex<&'w mut Report>,
 }
 
 /// Stores files, and adds the outcome or the failure of each to the report. It fails only after a panic.
+///
+/// Returns those of the `sought` contents that none of the files has.
 pub(super) async fn store_all(
     writer: &Writer,
     files: Vec<LocalFile>,
     healthy: HashMap<String, Healthy>,
-    mut stamps: Stamps,
+    stamps: Stamps,
+    mut sought: HashSet<blake3::Hash>,
     report: &mut Report,
-) -> Result<(), ClientError> {
+) -> Result<HashSet<blake3::Hash>, ClientError> {
     let may_skip = !writer.options.has_metadata();
     let set_unchanged_aside = move || {
-        stamps.load();
         let is_unchanged = |file: &LocalFile| may_skip && stamps.is_unchanged(file, &healthy);
         let (unchanged, others): (Vec<_>, Vec<_>) = files.into_iter().partition(is_unchanged);
         (unchanged, others, healthy, stamps)
     };
     let (unchanged, files, healthy, stamps) = blocking(set_unchanged_aside).await?;
     for file in unchanged {
+        if let Some(stored) = file.id.as_ref().and_then(|id| healthy.get(id)) {
+            sought.remove(&stored.content);
+        }
         writer.transfer.advance(file.size);
         report.add(file.id.unwrap_or_default(), file.size, Outcome::Unchanged);
     }
@@ -81,13 +88,14 @@ pub(super) async fn store_all(
         writer,
         healthy: &healthy,
         stamps: Arc::new(stamps),
+        sought: Mutex::new(sought),
         report: Mutex::new(report),
     };
     let (hashed, to_begin) = mpsc::channel(BATCH);
     let hashing = pipeline.hash_all(files, hashed);
     if writer.options.dry_run {
         tokio::join!(biased; hashing, pipeline.rehearse_all(to_begin));
-        return Ok(());
+        return Ok(pipeline.sought.into_inner());
     }
     let (begun, to_send) = mpsc::channel(BATCH);
     let (sent, to_commit) = mpsc::channel(BATCH);
@@ -99,7 +107,7 @@ pub(super) async fn store_all(
     let stamps = Arc::clone(&pipeline.stamps);
     let notice = blocking(move || stamps.save()).await?;
     pipeline.report.lock().notices.extend(notice);
-    Ok(())
+    Ok(pipeline.sought.into_inner())
 }
 
 /// Sends and commits one upload that has begun.
@@ -109,6 +117,7 @@ pub(super) async fn complete(writer: &Writer, mut upload: Upload<'_>) -> Report 
         writer,
         healthy: &HashMap::new(),
         stamps: Arc::default(),
+        sought: Mutex::default(),
         report: Mutex::new(&mut report),
     };
     let commit = match upload.send().await {
@@ -125,6 +134,7 @@ impl<'w> Pipeline<'w> {
         let next = &next;
         let hash_group = |group| async move {
             for file in self.hash(group).await {
+                self.sought.lock().remove(&content_of(&file));
                 if let Some(upload) = self.upload_unless_stored(file) {
                     pass_on(next, upload).await;
                 }

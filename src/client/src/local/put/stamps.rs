@@ -3,6 +3,8 @@
 //! A *stamp* is a digest of one fact: a file with this size, these times and this inode had this content, when it was cut and
 //! encrypted in this way. A file is skipped only if its present metadata and the content that the coordinator lists now give a known
 //! stamp. So the cache says nothing about any cluster, and a damaged or outdated one only causes reads.
+//!
+//! A stamp of another kind says that a folder was a mount point.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::{self, DirBuilder, File, Metadata};
@@ -111,10 +113,11 @@ impl Stamps {
         let key_id = writer.key().map_or("", |key| key.id());
         let chunk_size = options.chunk_size.unwrap_or(0);
         let empty = |local: &LocalFolder| {
+            let mount_points = local.mount_points.iter().map(|id| mount_stamp(id));
             let folder = Folder {
                 path: local.path.clone(),
                 known: HashSet::new(),
-                current: Mutex::default(),
+                current: Mutex::new(mount_points.collect()),
             };
             (local.prefix.clone(), folder)
         };
@@ -159,6 +162,18 @@ impl Stamps {
         }
         folder.current.lock().insert(stamp);
         true
+    }
+
+    /// Returns true if an earlier call has seen a mount point with this id, and keeps that fact for the next one.
+    pub(super) fn recall_mount_point(&self, id: &str) -> bool {
+        let stamp = mount_stamp(id);
+        let folder = self
+            .folder_around(id)
+            .filter(|folder| folder.known.contains(&stamp));
+        if let Some(folder) = folder {
+            folder.current.lock().insert(stamp);
+        }
+        folder.is_some()
     }
 
     /// Hashes a file, and stamps it unless a change could go unnoticed.
@@ -229,9 +244,13 @@ impl Stamps {
             return None;
         }
         let id = file.id.as_deref()?;
+        Some((id, self.folder_around(id)?))
+    }
+
+    fn folder_around(&self, id: &str) -> Option<&Folder> {
         let up_to_id = (Bound::Unbounded, Bound::Included(id));
         let (prefix, folder) = self.folders.range::<str, _>(up_to_id).next_back()?;
-        id.starts_with(prefix.as_str()).then_some((id, folder))
+        id.starts_with(prefix.as_str()).then_some(folder)
     }
 
     fn cache_file(&self, prefix: &str, folder: &Folder) -> io::Result<PathBuf> {
@@ -265,6 +284,13 @@ impl Stamps {
     }
 }
 
+fn mount_stamp(id: &str) -> Stamp {
+    let mut stamp = Stamp::default();
+    let mut digest = Hasher::new_derive_key("zephyrfs mount point");
+    digest.update(id.as_bytes()).finalize_xof().fill(&mut stamp);
+    stamp
+}
+
 fn is_cache_file(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == EXTENSION)
 }
@@ -284,7 +310,8 @@ fn read_stamps(path: &Path) -> io::Result<HashSet<Stamp>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Hash, Revision, Stamps, UNIX_EPOCH};
+    use super::super::unmounted::MountPoints;
+    use super::{Duration, Folder, Hash, HashSet, Mutex, Revision, Stamps, UNIX_EPOCH, mount_stamp};
 
     const FILE: Revision = Revision {
         size: 10,
@@ -338,5 +365,33 @@ mod tests {
             ..Stamps::default()
         };
         assert_ne!(with_key.stamp("a", FILE, content), stamp);
+    }
+
+    #[test]
+    fn vanished_mount_point_is_remembered_on_each_night() {
+        let cache = tempfile::tempdir().unwrap();
+        let night = |current: HashSet<_>| {
+            let folder = Folder {
+                path: "d".into(),
+                known: HashSet::new(),
+                current: Mutex::new(current),
+            };
+            let mut stamps = Stamps {
+                directory: cache.path().to_owned(),
+                format: String::new(),
+                folders: [("d/".to_owned(), folder)].into(),
+            };
+            stamps.load();
+            stamps
+        };
+        assert_eq!(night([mount_stamp("d/usb/")].into()).save(), None);
+        let local_ids = ["d/", "d/file"].into();
+        for _ in 0..2 {
+            let stamps = night(HashSet::new());
+            let mount_points = MountPoints::new(&local_ids, &stamps);
+            assert_eq!(mount_points.around("d/usb/a"), Some("d/usb/"));
+            assert_eq!(mount_points.around("d/deleted/a"), None);
+            assert_eq!(stamps.save(), None);
+        }
     }
 }
