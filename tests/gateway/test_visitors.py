@@ -59,5 +59,8 @@ def test_popular_file_leaves_the_month_to_the_users(network, gateway):
 
     assert user.content("site/film") == film
     # The file manager loads files through such links.
-    assert requests.get(gateway.http + user.share("letter", unlisted=True)["path"]).content == b"private"
+    own = gateway.http + user.share("letter", unlisted=True, own_use=True)["path"]
+    assert requests.get(own).content == b"private"
+    assert requests.get(own, headers={"X-Forwarded-For": "192.168.1.2"}).status_code == 429
+    assert requests.get(gateway.http + user.share("letter", unlisted=True)["path"]).status_code == 429
     user.put("another", film)

@@ -7,6 +7,7 @@ use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::{Extension, Json};
 use zephyrfs_client::proxy::Clash;
 use zephyrfs_client::{Cause, ClientError, SpoolError};
+use zephyrfs_runtime::Throttle;
 use zephyrfs_server::http::ForeignHost;
 
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -215,12 +216,22 @@ impl From<Clash> for Failure {
     }
 }
 
+/// Tells the operator about a refused host name, because S3 clients often show only the status.
+pub(crate) fn log_refused_host(remedy: &str) {
+    static THROTTLE: Throttle = Throttle::new(std::time::Duration::from_secs(60));
+    if THROTTLE.allows(zephyrfs_runtime::clock::now()) {
+        tracing::warn!(remedy, "Host name refused");
+    }
+}
+
 impl From<ForeignHost> for Failure {
     fn from(ForeignHost(name): ForeignHost) -> Self {
-        Code::AccessDenied.with(format!(
+        let remedy = format!(
             "without authentication, the gateway does not answer under the name {name:.253}; \
              to allow it, start the gateway with --allow-host {name:.253} (GATEWAY_ALLOW_HOSTS)"
-        ))
+        );
+        log_refused_host(&remedy);
+        Code::AccessDenied.tell(remedy)
     }
 }
 
@@ -372,5 +383,11 @@ mod tests {
                 "{cause}"
             );
         }
+    }
+
+    #[test]
+    fn page_under_a_foreign_name_shows_the_remedy() {
+        let failure = Failure::from(super::ForeignHost("nas.fritz.box".to_owned()));
+        assert!(failure.for_people().contains("--allow-host nas.fritz.box"));
     }
 }

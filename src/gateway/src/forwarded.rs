@@ -3,6 +3,8 @@
 use std::net::IpAddr;
 
 use axum::http::HeaderMap;
+use axum::http::request::Parts;
+use zephyrfs_tls::ClientInfo;
 
 /// Proxies append to the list, so its last items are the true ones.
 const MAX_CLAIMS: usize = 8;
@@ -10,11 +12,17 @@ const MAX_CLAIMS: usize = 8;
 /// Room for an IPv6 address with a port.
 const MAX_CLAIM_LENGTH: usize = 64;
 
+/// Returns the addresses that a request has come through.
+pub(crate) fn addresses_of(request: &Parts) -> Option<String> {
+    let sender = request.extensions.get::<ClientInfo>()?.address?;
+    Some(forwarded_for(sender.ip(), &request.headers))
+}
+
 /// Returns the value of `X-Forwarded-For` for a request of `sender`.
 ///
 /// The sender's own list may be forged. Coordinators admit a request only if they admit all its addresses, so that does no harm
 /// there. But their search for the address to log must end before it, which the item `unknown` ensures.
-pub(crate) fn forwarded_for(sender: IpAddr, headers: &HeaderMap) -> String {
+fn forwarded_for(sender: IpAddr, headers: &HeaderMap) -> String {
     let sender = sender.to_canonical();
     let values = headers.get_all("x-forwarded-for").into_iter();
     let items = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));

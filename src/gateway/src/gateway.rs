@@ -11,12 +11,11 @@ use tokio::time::Instant;
 use zephyrfs_client::proxy::Proxy;
 use zephyrfs_client::{EncryptionKey, StatusCode, Token, read_key};
 use zephyrfs_server::http::AllowedHosts;
-use zephyrfs_tls::ClientInfo;
 
 use crate::args::Args;
 use crate::failure::{Code, Result};
 use crate::files::{Budgets, CallerFiles, LargeFiles};
-use crate::forwarded::forwarded_for;
+use crate::forwarded::addresses_of;
 use crate::probes::Metrics;
 use crate::s3::S3Hosts;
 use crate::secrets::Secrets;
@@ -135,13 +134,8 @@ impl Gateway {
         if has_list && token.is_none() && !self.s3_hosts.includes(&request.headers) {
             self.hosts.check(&request.headers)?;
         }
-        let address = request
-            .extensions
-            .get::<ClientInfo>()
-            .and_then(|client| client.address);
-        let addresses = address.map(|address| forwarded_for(address.ip(), &request.headers));
         Ok(CallerFiles {
-            caller: self.proxy.caller(token, addresses),
+            caller: self.proxy.caller(token, addresses_of(request)),
             gateway: Arc::clone(self),
             wants_content: request.method == Method::GET,
             public_turn: None,

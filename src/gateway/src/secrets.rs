@@ -122,6 +122,12 @@ impl Secrets {
         seal[seal.len() - SECRET_LENGTH..].to_owned()
     }
 
+    /// Returns the mark of an unlisted link that is valid only in requests from these addresses.
+    pub(crate) fn own_use_mark(&self, link: &str, addresses: &str) -> String {
+        // No id of an access key has a space.
+        self.secret_of(&format!("{link} {addresses}"))
+    }
+
     /// Returns the secret part of a link.
     pub(crate) fn link(
         &self,

@@ -8,13 +8,16 @@ use percent_encoding::percent_decode_str;
 use zephyrfs_server::http::{is_this_machine, name_in};
 use zephyrfs_tls::Certificates;
 
-use crate::failure::{Code, Failure, Result};
+use crate::failure::{Code, Failure, Result, log_refused_host};
 use crate::files::text;
 
 /// Domains that are never the name of one machine, so that the label before them is no bucket.
-const TOP_DOMAINS: [&str; 11] = [
+const TOP_DOMAINS: [&str; 15] = [
     "com",
+    "containers.internal",
+    "docker.internal",
     "example",
+    "fritz.box",
     "home",
     "home.arpa",
     "internal",
@@ -23,6 +26,7 @@ const TOP_DOMAINS: [&str; 11] = [
     "localdomain",
     "net",
     "org",
+    "speedport.ip",
     "test",
 ];
 
@@ -58,7 +62,8 @@ fn may_have_bucket(name: &str) -> bool {
     // `s3` is too short for a bucket. With more labels, it could begin one that has dots.
     let is_s3_of_domain = first == "s3" && rest.split('.').count() <= 2;
     let is_kubernetes_service = name.split('.').nth(2) == Some("svc");
-    !(is_address || is_s3_of_domain || is_kubernetes_service || TOP_DOMAINS.contains(&rest))
+    let is_in_tailnet = below(rest, "ts.net").is_some_and(|tailnet| !tailnet.contains('.'));
+    !(is_address || is_in_tailnet || is_s3_of_domain || is_kubernetes_service || TOP_DOMAINS.contains(&rest))
 }
 
 impl S3Hosts {
@@ -111,11 +116,13 @@ impl S3Hosts {
         let is_doubtful = || may_have_bucket(&name) && !is_this_machine(&name) && !self.is_certified(&name);
         if is_below_known || (is_strict && is_doubtful()) {
             let domain = name.split_once('.').unwrap_or_default().1;
-            return Code::InvalidRequest.fail(format!(
+            let remedy = format!(
                 "the gateway cannot tell if the host name {name:.253} contains a bucket; start it with --s3-domain \
                  (GATEWAY_S3_DOMAINS) and the host name of the client's endpoint: {name:.253} if buckets are in paths, or \
                  {domain:.253} if they are in host names"
-            ));
+            );
+            log_refused_host(&remedy);
+            return Code::InvalidRequest.fail(remedy);
         }
         Ok(None)
     }
@@ -181,6 +188,8 @@ mod tests {
             "photos.gateway",
             "photos.localhost",
             "photos.nas.local",
+            "photos.nas.fritz.box",
+            "photos.nas.tail1234.ts.net",
             "photos.gateway.zephyrfs.svc",
             "files.example.org",
         ] {
@@ -196,6 +205,9 @@ mod tests {
             "192.168.1.2:8071",
             "[::ffff:192.168.1.2]:8071",
             "nas.local",
+            "nas.fritz.box",
+            "nas.tail1234.ts.net",
+            "host.docker.internal",
             "nas.home.arpa",
             "hub.example",
             "s3.example.de",

@@ -21,7 +21,7 @@ use zephyrfs_server::parameters::{Place, Route};
 use super::api::{answer, receive};
 use super::entries::Entry;
 use super::routes::RouteTable;
-use super::visitor::{bound_method, content_tag, listed_link_of, own_files, token_of};
+use super::visitor::{bound_method, content_tag, listed_link_of, own_files, own_use_mark, token_of};
 use crate::failure::{Code, Failure, Result};
 use crate::files::{COMPONENT, CallerFiles, Incoming, PATH, Revision, WriteTarget};
 use crate::gateway::Gateway;
@@ -37,7 +37,15 @@ const METHODS: [(&str, LinkOperation); 4] = [
 const HOUR: i64 = 3_600;
 
 pub(super) fn add_routes(routes: RouteTable) -> RouteTable {
-    let fields = ["id", "method", "expires_in", "version", "max_size", "unlisted"];
+    let fields = [
+        "id",
+        "method",
+        "expires_in",
+        "version",
+        "max_size",
+        "unlisted",
+        "own_use",
+    ];
     // Any parameter may be meant to limit the access that it grants.
     let creation = Route::new(Method::POST, "/api/links")
         .with(Place::Body(""), &fields)
@@ -63,6 +71,9 @@ struct NewLink {
     /// It needs no write, and cannot be withdrawn. The file manager shows and downloads files through such links.
     #[serde(default)]
     unlisted: bool,
+    /// Its downloads from the address of this request do not count as those of a visitor.
+    #[serde(default)]
+    own_use: bool,
 }
 
 /// A link as its author sees it.
@@ -134,6 +145,7 @@ impl OwnLink {
         content: Option<String>,
         token: Option<&Token>,
         expires_at: i64,
+        own_request: Option<&Parts>,
     ) -> Result<Self> {
         let method = method_of(link.operation);
         let bound = content.as_deref().map(|content| bound_method(method, content));
@@ -148,6 +160,7 @@ impl OwnLink {
             .map_err(Failure::internal)?;
         let mut path = file_path(&link.file_id, &link.version, &secret);
         path.extend(content.map(|content| format!("&content={content}")));
+        path.extend(own_request.map(|request| format!("&own={}", own_use_mark(gateway, request, &secret))));
         Ok(Self {
             link_id: None,
             id: link.file_id,
@@ -182,6 +195,9 @@ impl NewLink {
                 );
             }
         };
+        if self.own_use && !self.unlisted {
+            return Code::InvalidArgument.fail("own_use needs an unlisted link");
+        }
         let is_drop = operation == LinkOperation::Drop;
         if is_drop != (self.max_size > 0) || is_drop && !is_folder {
             return Code::InvalidArgument
@@ -202,6 +218,7 @@ async fn create(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
     let (files, new): (_, NewLink) = receive(&gateway, &request, body).await?;
     let token = token_of(&request)?;
     let is_unlisted = new.unlisted;
+    let own_request = new.own_use.then_some(&request);
     let (link, seconds) = new.checked()?;
     let id = link.file_id.as_str();
     let is_for_folder =
@@ -228,7 +245,7 @@ async fn create(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         // The address stays the same for an hour, so that a browser can use the pictures in its cache.
         expires_at -= expires_at % HOUR;
     }
-    OwnLink::unlisted(&gateway, link, content, token.as_ref(), expires_at).map(Json)
+    OwnLink::unlisted(&gateway, link, content, token.as_ref(), expires_at, own_request).map(Json)
 }
 
 /// A folder that consists only of its files has no entry, whose deletion would end the link.

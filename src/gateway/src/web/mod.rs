@@ -59,8 +59,10 @@ pub(crate) fn router(gateway: Arc<Gateway>) -> Router<Arc<Gateway>> {
 
 /// Returns all routes that read or change files.
 fn routes() -> RouteTable {
-    let read = Route::new(Method::GET, FILE_PATH)
-        .with(Place::Query, &["link", "content", "version", "at", "download"]);
+    let read = Route::new(Method::GET, FILE_PATH).with(
+        Place::Query,
+        &["link", "content", "own", "version", "at", "download"],
+    );
     let write = |method| {
         Route::new(method, FILE_PATH).with(Place::Query, &["link"]).with(
             Place::Header,

@@ -8,6 +8,7 @@ use zephyrfs_proto::rest::{LinkOperation, LinkRecord};
 
 use crate::failure::{Code, Failure, Result};
 use crate::files::{CallerFiles, Object, query_of, text};
+use crate::forwarded::addresses_of;
 use crate::gateway::Gateway;
 use crate::secrets::{Grant, invalid_link};
 
@@ -58,6 +59,13 @@ pub(super) fn content_tag(object: &Object) -> String {
 /// Returns the method of a grant that applies only to one content.
 pub(super) fn bound_method(method: &str, content: &str) -> String {
     format!("{method} {content}")
+}
+
+/// Returns the mark with which an unlisted link counts as its author's own use, and not as a visit. A browser sends no token
+/// when it loads a file by itself, so the author is known only by the address. Elsewhere the link is that of a visitor.
+pub(super) fn own_use_mark(gateway: &Gateway, request: &Parts, link: &str) -> String {
+    let addresses = addresses_of(request).unwrap_or_default();
+    gateway.secrets.own_use_mark(link, &addresses)
 }
 
 fn link_has_ended() -> Failure {
@@ -113,8 +121,17 @@ impl Visitor {
         let token = gateway
             .secrets
             .open_link(&link, &grant, chrono::Utc::now().timestamp())?;
+        let mut files = gateway.files(token, request)?;
+        // Hashes are compared in constant time.
+        let expected = blake3::hash(own_use_mark(gateway, request, &link).as_bytes());
+        if query
+            .get("own")
+            .is_none_or(|mark| blake3::hash(mark.as_bytes()) != expected)
+        {
+            files = files.into_visitor();
+        }
         Ok(Self {
-            files: gateway.files(token, request)?,
+            files,
             limit: Limit::Grant { content },
         })
     }

@@ -16,9 +16,13 @@ fn text<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
 /// When a page reads from its own origin over plain HTTP, only `Accept-Language` is certain: the page can change its value,
 /// and in some browsers the `User-Agent`, but it cannot remove the header.
 pub(super) fn is_browser(headers: &HeaderMap) -> bool {
-    let has_engine = text(headers, header::USER_AGENT.as_str()).is_some_and(|agent| agent.contains("Gecko"));
-    if has_engine || headers.contains_key(header::ORIGIN) || headers.contains_key(FETCH_SITE) {
+    let agent = text(headers, header::USER_AGENT.as_str()).unwrap_or_default();
+    if agent.contains("Gecko") || headers.contains_key(header::ORIGIN) || headers.contains_key(FETCH_SITE) {
         return true;
+    }
+    // A page that poses as VLC cannot remove `Accept-Encoding`.
+    if agent.contains("LibVLC") && !headers.contains_key(header::ACCEPT_ENCODING) {
+        return false;
     }
     // Node.js sends a language too. It also sends the mode without the site, which no browser does.
     headers.contains_key(header::ACCEPT_LANGUAGE) && !headers.contains_key(FETCH_MODE)

@@ -20,7 +20,7 @@ pub enum AllowedHosts {
     /// Browsers may use the name of this machine, and other programs any name.
     #[default]
     Unlisted,
-    /// These names, for all callers.
+    /// These names, for all callers. A list that is not empty includes the name of this machine.
     Listed(Arc<[String]>),
     /// All names.
     All,
@@ -64,7 +64,10 @@ impl AllowedHosts {
     fn has_name(&self, name: &str) -> bool {
         match self {
             Self::Unlisted => is_this_machine(name),
-            Self::Listed(names) => names.iter().any(|listed| listed == name),
+            // Adding a name must not take away one that has worked without a list.
+            Self::Listed(names) => {
+                names.iter().any(|listed| listed == name) || (!names.is_empty() && is_this_machine(name))
+            }
             Self::All => true,
         }
     }
@@ -123,6 +126,7 @@ mod tests {
             "localhost:1",
             "a.localhost",
             "10.0.0.1",
+            super::HOST_NAME.as_str(),
             "[::1]:80",
         ] {
             assert!(allows(&hosts, host), "{host}");
@@ -150,7 +154,11 @@ mod tests {
             }
             AllowedHosts::default().check(&headers).is_ok()
         };
-        let programs: [&[_]; 4] = [
+        let programs: [&[_]; 5] = [
+            &[
+                ("user-agent", "VLC/3.0.20 LibVLC/3.0.20"),
+                ("accept-language", "en_US"),
+            ],
             &[],
             &[
                 ("user-agent", "python-requests/2"),
@@ -162,7 +170,12 @@ mod tests {
         for program in programs {
             assert!(allows("coordinator.zephyrfs.svc:8090", program), "{program:?}");
         }
-        let pages: [&[_]; 5] = [
+        let pages: [&[_]; 6] = [
+            &[
+                ("user-agent", "LibVLC/3"),
+                ("accept-language", "en"),
+                ("accept-encoding", "identity"),
+            ],
             &[(
                 "user-agent",
                 "Mozilla/5.0 (X11) AppleWebKit/537 (KHTML, like Gecko)",

@@ -172,7 +172,7 @@ export async function contentAddress(entry) {
   const { id } = entry;
   const version = await versionOf(entry);
   if (credentials.link) return fileAddress(id, { version });
-  const link = await post("links", { id, version, expires_in: "12h", unlisted: true });
+  const link = await post("links", { id, version, expires_in: "12h", unlisted: true, own_use: true });
   // The link is bound to one content, but the file may have been replaced just before that.
   const replaced = version ? undefined : await versionOf(entry);
   return replaced ? contentAddress({ ...entry, version: replaced }) : absolute(link.path);
