@@ -37,6 +37,8 @@ COPY --from=build /built/coordinator /built/store /built/gateway /usr/local/bin/
 USER 65532:65532
 # This also counts as a configuration, so the coordinator listens on all addresses, and published ports work.
 ENV DATA_PATH=/data
+# Without this, a coordinator without a configuration file would listen only on loopback.
+ENV COORDINATOR_IN_CONTAINER=true
 # Without CONFIG_PATH the coordinator reads config.yaml in its working directory, if the file exists. If CONFIG_PATH
 # were set here, a container without the file would not start.
 WORKDIR /config

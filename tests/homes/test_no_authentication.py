@@ -51,7 +51,7 @@ def test_servers_without_configuration_listen_on_loopback(internet):
 
     # The image sets nothing else.
     stop(coordinator)
-    start_coordinator(laptop, {"DATA_PATH": "data"})
+    start_coordinator(laptop, {"DATA_PATH": "data", "COORDINATOR_IN_CONTAINER": "true"})
     name = internet.register_name("coordinator", [laptop.ip])
     assert neighbour.request("GET", f"http://{name}:8090/api/v1/files")[0] == 200
 

@@ -27,6 +27,8 @@ def check(root: Path, facts: Facts) -> Iterator[str]:
         yield f"USER {facts.user} is not numeric and above 0, so Kubernetes cannot verify that it is not root"
     if re.search(r"^ENV .*CONFIG_PATH", text, re.MULTILINE):
         yield "sets CONFIG_PATH, so a container without a configuration file does not start"
+    if not re.search(r"^ENV COORDINATOR_IN_CONTAINER=true$", text, re.MULTILINE):
+        yield "lacks COORDINATOR_IN_CONTAINER, so the published ports of a plain `docker run` lead nowhere"
     if not re.search(r"^WORKDIR /config$", text, re.MULTILINE):
         yield "WORKDIR is not /config, so a config.yaml mounted there is ignored"
     if not re.search(r"^HEALTHCHECK ", text, re.MULTILINE):

@@ -18,6 +18,11 @@ pub enum HomeError {
     /// It begins with `~NAME`.
     #[error("`~NAME` is not supported; write the full path, or put `./` before a name that begins with `~`")]
     OtherUser,
+    /// It begins with `$`, and does not exist.
+    #[error(
+        "the path begins with a variable that was not replaced; write the full path, or put `./` before a name that begins with `$`"
+    )]
+    Variable,
     /// Earlier releases took the `~` literally, and may have stored data there.
     #[error(
         "`~` stands for the home directory, but {} exists too; write the full path of the one that you mean",
@@ -33,6 +38,11 @@ pub enum HomeError {
 pub fn expand(path: &Path, base: &Path, home: Option<&Path>) -> Result<PathBuf, HomeError> {
     let mut rest = path.components();
     let first = match rest.next() {
+        Some(Component::Normal(first)) if first.as_encoded_bytes().starts_with(b"$") => {
+            // Earlier releases may have stored data there.
+            let is_name = base.join(first).symlink_metadata().is_ok();
+            return is_name.then(|| path.to_owned()).ok_or(HomeError::Variable);
+        }
         Some(Component::Normal(first)) if first.as_encoded_bytes().starts_with(b"~") => first,
         _ => return Ok(path.to_owned()),
     };
@@ -111,6 +121,8 @@ mod tests {
             ("~/new/", Ok("/home/ann/new/")),
             ("./~/data", Ok("./~/data")),
             ("a/~", Ok("a/~")),
+            ("$HOME/data", Err(HomeError::Variable)),
+            ("./$HOME", Ok("./$HOME")),
             ("~$report.docx", Ok("~$report.docx")),
             ("~bob/data", Err(HomeError::OtherUser)),
             ("~/old", Err(HomeError::Ambiguous(base.path().join("~/old")))),

@@ -1,4 +1,4 @@
-//! Decides if a coordinator without any configuration serves other machines, and logs who can change data.
+//! Decides if a coordinator without a file or network settings serves other machines, and logs who can change data.
 
 use zephyrfs_runtime::networks::is_own;
 use zephyrfs_server::http::is_this_machine;
@@ -27,7 +27,7 @@ pub(super) async fn keep_serving_nodes(
         return ApiListeners::bind(config, None);
     }
     tracing::warn!(
-        "Only this machine can connect, because there is no configuration; to serve other machines, create the file config.yaml, which may be empty"
+        "Only this machine can connect, because there is no configuration file; to serve other machines, create the file config.yaml, which may be empty"
     );
     Ok(listeners)
 }

@@ -57,10 +57,10 @@ impl ApiListeners {
 }
 
 impl Listeners {
-    /// Binds all ports. Without any configuration, only this machine can reach them.
-    pub(super) fn bind(config: &Config, is_unconfigured: bool) -> Result<Self, AppError> {
+    /// Binds all ports. Without a file or network settings, only this machine can reach them.
+    pub(super) fn bind(config: &Config, is_for_this_machine: bool) -> Result<Self, AppError> {
         let Config { health, cluster, .. } = config;
-        let default = is_unconfigured.then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        let default = is_for_this_machine.then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let health = bind(
             "health.metrics_port",
             "METRICS_PORT",

@@ -78,7 +78,7 @@ fn run_logged(loaded: &Loaded, signals: SignalThread) -> Result<(), AppError> {
         ..Threads::default()
     };
     let serving = async {
-        match server::run(&loaded.config, loaded.is_unconfigured(), signals).await {
+        match server::run(&loaded.config, loaded.is_for_this_machine(), signals).await {
             Ok(()) => Ok(()),
             Err(error) => Err(error.with_advice(&loaded.config).await),
         }

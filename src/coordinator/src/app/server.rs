@@ -34,7 +34,7 @@ const RECOVERY_WAIT: Duration = Duration::from_secs(5);
 /// Runs the server until a signal stops it or it fails.
 pub(super) async fn run(
     config: &Config,
-    is_unconfigured: bool,
+    is_for_this_machine: bool,
     mut signals: SignalThread,
 ) -> Result<(), AppError> {
     let apis = 1 + usize::from(config.http.enabled);
@@ -43,7 +43,7 @@ pub(super) async fn run(
     let tls = Tls::load(config)?;
     config.backup_location().check_settings()?;
     previous_server::refuse_new_state(config)?;
-    let listeners = Listeners::bind(config, is_unconfigured)?;
+    let listeners = Listeners::bind(config, is_for_this_machine)?;
     let ports = listeners.ports();
     let metrics = Metrics::new()?;
     let spans = SpanExport::start(config.spans.collector.as_deref(), &config.cluster.name);
@@ -65,7 +65,7 @@ pub(super) async fn run(
     parts.watch_memory(Arc::clone(&service));
 
     let mut api_listeners = listeners.apis;
-    if is_unconfigured {
+    if is_for_this_machine {
         // The data of a larger cluster never becomes ready here, but it has the nodes too.
         if let Ok(recovered) = tokio::time::timeout(RECOVERY_WAIT, opened.wait_until_ready()).await {
             recovered?;

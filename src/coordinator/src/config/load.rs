@@ -38,6 +38,33 @@ const DATA_PATH: &str = "data_path";
 /// The settings whose relative paths are below [`DATA_PATH`].
 const BELOW_DATA_PATH: [&str; 2] = ["database.path", "backup.location"];
 
+/// The image sets this variable to `true`. Loopback would be out of reach in a container, whose published ports decide instead.
+const CONTAINER_VARIABLE: &str = "COORDINATOR_IN_CONTAINER";
+
+/// The starts of the keys whose settings show that other machines are meant to connect.
+const NETWORK_SETTINGS: [&str; 20] = [
+    "auth.mode",
+    "auth.trusted_networks",
+    "cluster.advertise",
+    "cluster.can_grow",
+    "cluster.listen_address",
+    "cluster.peer_port",
+    "cluster.peers",
+    "cluster.replicas",
+    "database.url",
+    "grpc.listen_address",
+    "grpc.port",
+    "grpc.public_addresses",
+    "grpc.relays",
+    "health.listen_address",
+    "health.metrics_port",
+    "http.allowed_hosts",
+    "http.listen_address",
+    "http.port",
+    "http.trusted_proxies",
+    "tls.",
+];
+
 /// The comments above `cors_origins: ["*"]` in earlier samples of the configuration file, when that was the default.
 const OLD_ORIGIN_COMMENTS: [&str; 2] = [
     r#"# Origins of web pages that may call the REST API. "*" allows all, an empty list none."#,
@@ -64,17 +91,24 @@ pub(crate) struct Loaded {
     pub(crate) file: Option<PathBuf>,
     /// The file has `cors_origins: ["*"]` from an earlier sample, which was ignored.
     pub(crate) has_sample_origins: bool,
+    is_in_container: bool,
 }
 
 impl Loaded {
-    /// Returns true if there is no file, and no setting except for the log.
-    pub(crate) fn is_unconfigured(&self) -> bool {
+    /// Returns true if there is no file, and no setting about the network.
+    pub(crate) fn is_for_this_machine(&self) -> bool {
         let is_set = |setting: &Setting| {
             let origin = self.effective.get(setting.key).map(|sourced| &sourced.origin);
             !matches!(origin, None | Some(Origin::Default | Origin::HostName))
         };
+        let is_about_network = |setting: &Setting| {
+            NETWORK_SETTINGS
+                .iter()
+                .any(|start| setting.key.starts_with(start))
+        };
         self.file.is_none()
-            && !all_settings().any(|setting| is_set(setting) && !setting.key.starts_with("log."))
+            && !self.is_in_container
+            && !all_settings().any(|setting| is_set(setting) && is_about_network(setting))
     }
 }
 
@@ -116,6 +150,7 @@ pub(crate) fn load(args: &ConfigArgs, sources: &Sources<'_>) -> Result<Loaded, C
         effective,
         file: file.map(|(path, _)| path),
         has_sample_origins,
+        is_in_container: variable(sources.environment, CONTAINER_VARIABLE) == Some("true"),
     })
 }
 
@@ -305,7 +340,7 @@ fn expand_paths(effective: &mut EffectiveSettings, sources: &Sources<'_>) -> Res
             continue;
         };
         let path = match &sourced.value {
-            Value::Text(path) if path.starts_with('~') => path,
+            Value::Text(path) if path.starts_with(['~', '$']) => path,
             _ => continue,
         };
         let base = match effective.get(DATA_PATH).map(|data| &data.value) {

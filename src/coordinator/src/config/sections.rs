@@ -167,7 +167,7 @@ section! {
         /// comma-separated `host:port` of the relays for nodes that accept no connections; without any, nodes try port 9400 on the hosts of the replicas
         relays: Vec<HostPort> = optional(Kind::Addresses).env("GRPC_RELAYS"),
         /// IP address on which the gRPC API listens
-        listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses; 127.0.0.1 without any configuration"),
+        listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses; 127.0.0.1 without a file or network settings"),
         /// age at which a gRPC connection is closed once its requests finish, so that clients spread over new replicas
         max_connection_age: Duration = default("30m", duration(ms(1000), MONTH)),
         /// maximum uncompressed size of a gRPC message, in bytes; larger responses name fewer nodes, and files that no response could describe are rejected
@@ -185,7 +185,7 @@ section! {
         /// port of the REST API; 0 picks a free port (for tests)
         port: u16 = default("8090", Kind::Port).env("HTTP_PORT").flag("http-port"),
         /// IP address on which the REST API listens
-        listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses; 127.0.0.1 without any configuration"),
+        listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses; 127.0.0.1 without a file or network settings"),
         /// origins whose web pages may call the REST API; `*` allows all
         cors_origins: Vec<String> = optional(Kind::CorsOrigins).env("HTTP_CORS_ORIGINS"),
         /// host names under which the REST API and the health port answer unless `auth.mode` is `enforce`, besides `localhost` and IP addresses; `*` allows all; without a list, browsers may also use the machine's name, and other programs any name
@@ -263,7 +263,7 @@ section! {
         /// port of health checks and metrics; 0 picks a free port (for tests)
         metrics_port: u16 = default("8091", Kind::Port).env("METRICS_PORT").flag("metrics-port"),
         /// IP address on which health checks and metrics are served
-        listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses; 127.0.0.1 without any configuration"),
+        listen_address: Option<IpAddr> = optional(Kind::IpAddress).derived("all addresses; 127.0.0.1 without a file or network settings"),
         /// after SIGTERM, requests and new connections are accepted for this long while `/ready` fails, so that load balancers notice
         shutdown_delay: Duration = default("3s", duration(ms(0), HOUR)).env("SHUTDOWN_DELAY"),
         /// memory limit in bytes, which determines the budgets for requests, caches and repair; a warning is logged above 80 %; 0 uses the container's limit, or budgets for 512 MiB

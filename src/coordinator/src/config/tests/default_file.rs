@@ -48,14 +48,21 @@ fn default_election_timeouts_are_those_that_adapt() {
 }
 
 #[test]
-fn any_file_or_setting_except_for_the_log_is_a_configuration() {
-    let is_unconfigured = |setup: super::Setup| setup.load().unwrap().is_unconfigured();
-    assert!(is_unconfigured(setup()));
-    assert!(is_unconfigured(setup().env("LOG_LEVEL", "debug")));
-    assert!(!is_unconfigured(setup().yaml("")));
-    assert!(!is_unconfigured(setup().env("DATA_PATH", "/data")));
-    assert!(!is_unconfigured(setup().env("DATABASE_URL", "postgres://h/d")));
-    assert!(!is_unconfigured(setup().arg("--grpc-port=8080")));
+fn only_a_file_a_container_or_a_network_setting_admits_other_machines() {
+    let is_for_this_machine = |setup: super::Setup| setup.load().unwrap().is_for_this_machine();
+    assert!(is_for_this_machine(setup()));
+    assert!(is_for_this_machine(setup().env("LOG_LEVEL", "debug")));
+    assert!(!is_for_this_machine(setup().yaml("")));
+    for variable in ["DATA_PATH", "BACKUP_LOCATION", "BACKUP_RECOVERY_KEY_FILE"] {
+        assert!(is_for_this_machine(setup().env(variable, "/data")), "{variable}");
+    }
+    assert!(!is_for_this_machine(
+        setup().env("COORDINATOR_IN_CONTAINER", "true")
+    ));
+    assert!(!is_for_this_machine(
+        setup().env("DATABASE_URL", "postgres://h/d")
+    ));
+    assert!(!is_for_this_machine(setup().arg("--grpc-port=8080")));
 }
 
 #[test]

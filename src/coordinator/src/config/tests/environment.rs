@@ -158,3 +158,12 @@ fn backups_are_scheduled_unless_an_operator_turns_them_off() {
         );
     }
 }
+
+#[test]
+fn path_that_begins_with_a_variable_is_refused() {
+    let refusal = setup().yaml("data_path: $HOME/z").load().unwrap_err().to_string();
+    assert!(
+        refusal.contains("data_path") && refusal.contains("full path"),
+        "{refusal}"
+    );
+}
