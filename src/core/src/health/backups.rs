@@ -21,6 +21,8 @@ pub struct BackupFacts {
     pub held_chunks: u64,
     /// The operator has declared that another tool copies the backups or the database to another machine.
     pub are_copied_elsewhere: bool,
+    /// All storage nodes are on the machine of the only replica.
+    pub are_nodes_beside_replica: bool,
     /// The data version does not rise, because the backup before that fails.
     pub block_upgrade: bool,
 }
@@ -132,7 +134,10 @@ pub(super) fn problems(facts: &Facts<'_>, surviving: &SurvivingBackup) -> Vec<Pr
     if facts.backups.block_upgrade {
         problems.push(Problem::single(ProblemKind::NoUpgradeBackup, Details::None));
     }
-    if surviving.created_at().is_none() && needs_backup(facts) {
+    let backups = facts.backups;
+    let is_on_one_machine =
+        backups.are_nodes_beside_replica && backups.last_external.is_none() && !backups.are_copied_elsewhere;
+    if (surviving.created_at().is_none() || is_on_one_machine) && needs_backup(facts) {
         problems.push(Problem::single(ProblemKind::NoSurvivingBackup, Details::None));
     }
     problems

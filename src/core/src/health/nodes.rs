@@ -8,7 +8,7 @@ use crate::copies::{NodeLiveness, NodeLookup as _};
 use crate::evidence::BrokenLink;
 use crate::id::NodeId;
 use crate::placement::Purpose;
-use crate::row::capability::CERTIFICATE_EXPIRY;
+use crate::row::capability::{CERTIFICATE_EXPIRY, HOST};
 use crate::row::{DiskEvidence, HeartbeatRow, NodeRow, NodeStatus, ObservedState, Traffic};
 use crate::units::{ByteSize, Millis, Timestamp};
 
@@ -49,6 +49,7 @@ pub(super) fn assess(facts: &Facts<'_>) -> NodeFindings {
         }
     }
     by_kind.insert(ProblemKind::DrainsBlocked, blocked_drains(facts));
+    by_kind.insert(ProblemKind::NodesOnLoopback, hidden_on_loopback(nodes));
     by_kind.insert(ProblemKind::AllNodesSleep, nodes.only_sleepers());
     if let Some(brake) = &nodes.brake {
         by_kind.insert(ProblemKind::RepairStopped, brake.silent.iter().cloned().collect());
@@ -188,6 +189,23 @@ fn blocked_drains(facts: &Facts<'_>) -> Vec<NodeId> {
         .filter(|node| node.row.drain().is_some() && !node.row.is_drained())
         .map(|node| node.id.clone())
         .collect()
+}
+
+/// Returns the stores that have only loopback addresses, although the network has stores on other machines.
+fn hidden_on_loopback(nodes: &NodeMap) -> Vec<NodeId> {
+    let stores = nodes
+        .nodes()
+        .filter(|node| is_needed(node.row) && node.row.kind().can_be_verified());
+    let (hidden, others): (Vec<_>, Vec<_>) =
+        stores.partition(|node| node.row.routes().all(|route| route.is_loopback()));
+    let is_elsewhere = |node: &NodeRow| {
+        let host = node.capabilities.get(HOST);
+        others
+            .iter()
+            .any(|other| other.row.capabilities.get(HOST) != host)
+    };
+    let affected = hidden.iter().filter(|node| is_elsewhere(node.row));
+    affected.map(|node| node.id.clone()).collect()
 }
 
 fn broken_links(nodes: &NodeMap) -> Problem {

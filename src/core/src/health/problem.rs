@@ -71,6 +71,7 @@ problem_kinds! {
     NodesDead, "nodes_dead", Warning;
     NodesUnreachable, "nodes_unreachable", Warning;
     NodesLocal, "nodes_local", Warning;
+    NodesOnLoopback, "nodes_on_loopback", Warning;
     LinksBroken, "links_broken", Warning;
     SharedAddress, "shared_address", Warning;
     SharedId, "shared_id", Warning;

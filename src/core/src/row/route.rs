@@ -114,6 +114,11 @@ impl Route<'_> {
         self.ip().is_some_and(is_private)
     }
 
+    /// Returns true if the address works only on the node's own machine.
+    pub fn is_loopback(&self) -> bool {
+        self.ip().is_some_and(|ip| ip.is_loopback()) || self.authority().starts_with("localhost:")
+    }
+
     /// Returns true if clients need IPv6 for the address.
     pub fn is_ipv6(&self) -> bool {
         self.ip().is_some_and(|ip| ip.is_ipv6())

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use zephyrfs_core::NodeMap;
 use zephyrfs_core::health::{BackupFacts, Counts, Diagnosis, Facts, HistoryFacts, diagnose};
 use zephyrfs_core::row::ClusterRow;
+use zephyrfs_core::row::capability::HOST;
 
 use super::Health;
 use crate::repair::RepairStatistics;
@@ -32,6 +33,7 @@ impl Health {
             .map(|statistics| statistics.backups)
             .unwrap_or_default();
         let known = self.directory.known();
+        let is_only_replica = status.engine != "postgres" && status.members.len() <= 1;
         diagnose(&Facts {
             now: self.base.now(),
             settings: self.base.settings().health(),
@@ -50,6 +52,7 @@ impl Health {
                 are_failing: statistics.is_some_and(|statistics| statistics.backups_are_failing),
                 block_upgrade: statistics.is_some_and(|statistics| statistics.upgrade_backup_is_failing),
                 are_copied_elsewhere: self.base.configured.are_backups_copied,
+                are_nodes_beside_replica: is_only_replica && are_all_on_this_host(nodes),
                 last_external: scheduled.last.filter(|_| scheduled.is_external),
                 on_nodes: self.directory.backups.schedule(),
                 has_external_database: status.engine == "postgres",
@@ -63,4 +66,15 @@ impl Health {
             expiring_certificates: &self.access.expiring_certificates(),
         })
     }
+}
+
+fn are_all_on_this_host(nodes: &NodeMap) -> bool {
+    let own = gethostname::gethostname();
+    let mut present = nodes.nodes().filter(|node| !node.row.is_removed());
+    present.all(|node| {
+        node.row
+            .capabilities
+            .get(HOST)
+            .is_some_and(|host| own == host.as_str())
+    })
 }

@@ -52,6 +52,12 @@ fn only_backups_on_active_nodes_or_outside_the_replicas_count() {
             None,
         ),
         (
+            on().node(holder("a", 60, 60))
+                .with(|scene| scene.backups.are_nodes_beside_replica = true),
+            "1 min old, on a",
+            Some("no_surviving_backup"),
+        ),
+        (
             on().node(holder("a", 60, 60)).node(holder("b", 3_600, 3_600)),
             "1 min old, on a",
             Some("backups_failing"),

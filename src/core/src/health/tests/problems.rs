@@ -188,6 +188,16 @@ fn rows_of_nodes() -> Vec<Row> {
             [unreachable],
         ),
         row(
+            with(
+                store("a")
+                    .capability("host", "nas")
+                    .with(|row| row.addresses = vec!["http://127.0.0.1:9000".to_owned()]),
+            ),
+            [
+                "nodes_on_loopback, 1: Storage nodes listen only on loopback, so nodes on other machines cannot reach them: a",
+            ],
+        ),
+        row(
             with(volunteer("a", "203.0.113.1", &[("203.0.113.1", "failed")])),
             ["nodes_local, 1: Storage nodes may be out of reach for clients outside their networks: a"],
         ),

@@ -133,6 +133,9 @@ impl ProblemKind {
             Self::NodesDead => "Storage nodes are inactive",
             Self::NodesUnreachable => "Copies on storage nodes fail verification",
             Self::NodesLocal => "Storage nodes may be out of reach for clients outside their networks",
+            Self::NodesOnLoopback => {
+                "Storage nodes listen only on loopback, so nodes on other machines cannot reach them"
+            }
             Self::LinksBroken => "Storage nodes cannot read from others",
             Self::SharedAddress => "Storage nodes advertise the address of another node",
             Self::SharedId => "Several processes use one node id",
@@ -244,6 +247,9 @@ impl ProblemKind {
             }
             Self::NodesDead => "Start the node, or remove it with `coordinator node decommission ID`.",
             Self::NodesUnreachable => "Check the node's advertised address, firewall and disks.",
+            Self::NodesOnLoopback => {
+                "Restart `store` with --listen '[::]:9000'. It chooses loopback if its --coordinator is there."
+            }
             Self::NodesLocal => {
                 "Forward the node's port in its router, or start or check `gateway relay`. `coordinator node show ID` \
                  says who reaches each address."
@@ -316,7 +322,7 @@ impl ProblemKind {
             Self::NoSurvivingBackup => {
                 "Without one, the chunks are useless. Set backup.recovery_key_file on every replica, so that active \
                  storage nodes keep backups, or set backup.location to a bucket. If another tool copies the backups or \
-                 the database to another machine, set backup.copied_elsewhere."
+                 the database to another machine, set backup.copied_elsewhere. Nodes on the machine of the only replica do not count."
             }
             Self::NoUpgradeBackup => {
                 "The leader's log shows the reason. Correct backup.location, or free space there. To upgrade without a way \

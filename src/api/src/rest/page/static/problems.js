@@ -36,6 +36,7 @@ const SECTIONS = {
   uploads_fail: "#nodes",
   too_few_nodes: "#nodes",
   nodes_local: "#nodes",
+  nodes_on_loopback: "#nodes",
   links_broken: "#nodes",
   poorly_spread: "#/files/healthy",
   repair_lacks_room: "#nodes",
