@@ -567,6 +567,76 @@ async fn unattended_mirror_deletes_no_emptied_subfolder_and_no_majority_unconfir
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn mirror_empties_a_subfolder_only_if_all_its_files_have_moved() {
+    let network = StorageNetwork::start(2).await;
+    network.create_all(&["d/disk/a", "d/disk/b", "d/inbox/c"]);
+    for name in ["d/disk/a", "d/disk/b", "d/inbox/c"] {
+        fs::write(network.path(name), name).unwrap();
+    }
+    network.ask("file put @d").await;
+    fs::rename(network.path("d/inbox/c"), network.path("d/c")).unwrap();
+    network.ask("file put @d --delete").await;
+
+    fs::rename(network.path("d/disk/a"), network.path("d/a")).unwrap();
+    fs::remove_file(network.path("d/disk/b")).unwrap();
+    network
+        .assert_says("file put @d --delete", 2, &["d/disk/ is empty"])
+        .await;
+    assert_eq!(network.ids().await, ["d/a", "d/c", "d/disk/a", "d/disk/b"]);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn encrypted_subfolder_concerns_only_the_plain_files_that_enter_it() {
+    let network = StorageNetwork::start(2).await;
+    network.create_key("key").await;
+    network.create_all(&["h/old", "secret"]);
+    network.ask("file put @h").await;
+    network
+        .ask("file put @secret --id h/sub/passwords --encryption-key @key")
+        .await;
+    network.create_all(&["h/new"]);
+    assert_eq!(network.ask("file put @h").await["new"], 1);
+
+    let notice = ["unlike h/sub/passwords"];
+    network.create_all(&["h/sub/plain"]);
+    network.assert_says("file put @h", 2, &notice).await;
+    for command in ["file copy h/new h/sub/ --dry-run", "file move h/new h/sub/"] {
+        network.assert_says(command, 0, &notice).await;
+    }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn typed_id_means_its_only_look_alike() {
+    let network = StorageNetwork::start(2).await;
+    network.ask("file put --id u\u{308}.sql --run -- echo rows").await;
+    network
+        .assert_says("file put --id \u{fc}.sql --run -- true", 2, &["--allow-empty"])
+        .await;
+    network.ask("file put --id \u{fc}.sql --run -- echo more").await;
+    assert_eq!(network.ids().await, ["u\u{308}.sql"]);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn name_that_only_begins_stored_ids_is_no_prefix() {
+    let network = StorageNetwork::start(2).await;
+    network.ask("file put --id logs-1/a --run -- echo rows").await;
+    for command in [
+        "policy set logs- --public off",
+        "token create ci --role client --prefix logs-",
+    ] {
+        network.assert_says(command, 2, &["logs-/", "logs-*"]).await;
+    }
+    for prefix in ["logs-1", "logs-1/a", "logs-/", "logs*", "other"] {
+        network.ask(&format!("policy set {prefix} --copies 2")).await;
+    }
+    network.ask("file move -r logs-1 log --with-policies").await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn empty_input_replaces_no_content_unless_it_is_allowed() {
     let network = StorageNetwork::start(2).await;
     network.ask("file put --id dump --run -- true").await;

@@ -421,6 +421,17 @@ impl Policies {
             .unwrap_or_default()
     }
 
+    /// Like [`Self::publicity`], as if the leader had already [extended](Self::extends_by_itself) the older policies.
+    pub fn publicity_once_extended(&self, file: &FileId) -> Publicity {
+        let mut extended = Self::default();
+        for (prefix, row) in self.0.iter().filter(|(_, row)| row.settings.public.is_some()) {
+            let mut row = row.clone();
+            row.ignores_form |= self.extends_by_itself(prefix);
+            extended.0.insert(prefix.clone(), row);
+        }
+        extended.publicity(file)
+    }
+
     /// Checks that a file may get this content.
     pub(crate) fn check_encryption(&self, file: &FileId, row: &FileRow) -> Result<(), Rejection> {
         match self.encryption_of(file) {
@@ -588,6 +599,27 @@ mod tests {
                     assert_eq!(selected.0.len(), all.of(&file).count());
                 }
             }
+        }
+    }
+
+    #[test]
+    fn older_policy_hides_the_other_form_of_its_folder_but_does_not_publish_it() {
+        let mut all = Policies::default();
+        for (prefix, public) in [
+            ("site/", Publicity::On),
+            ("site/\u{fc}/", Publicity::Off),
+            ("\u{fc}/", Publicity::On),
+        ] {
+            let mut row = PolicyRow::new(RequestId::from_bytes([0; 16]));
+            row.settings.public = Some(public);
+            all.0.insert(prefix.to_owned(), row);
+        }
+        for (id, expected) in [
+            ("site/u\u{308}/a", Publicity::Off),
+            ("site/o\u{308}/a", Publicity::On),
+            ("u\u{308}/a", Publicity::Off),
+        ] {
+            assert_eq!(all.publicity_once_extended(&id.into()), expected, "{id}");
         }
     }
 }

@@ -112,6 +112,9 @@ impl Access {
             .into_iter()
             .map(|prefix| validate::id(&limits, "prefixes", prefix))
             .collect::<Result<_, _>>()?;
+        for written in &prefixes {
+            Box::pin(self.base.check_prefix(written, context.deadline)).await?;
+        }
         let prefixes =
             prefix::to_starts(&prefixes).map_err(|problem| InvalidField::new("prefixes", problem))?;
         let name: String = validate::id(&self.base.limits, "name", name)?;

@@ -12,6 +12,7 @@ mod jobs;
 mod limits;
 mod memory_pressure;
 mod page;
+mod prefixes;
 mod request;
 mod rows;
 mod scan;

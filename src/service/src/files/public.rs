@@ -27,6 +27,8 @@ impl Files {
         // The policy comes first, so that neither the response nor its delay tells anything about other files.
         let mut reads = ReadSet {
             file_policies: vec![id.clone()],
+            // Until the data version rises, no stored policy covers the other form of its accents.
+            policies: !id.as_str().is_ascii() && !self.base.rules_context().records_coverage(),
             ..ReadSet::default()
         };
         let rules = self
@@ -36,10 +38,11 @@ impl Files {
         let not_public = || ServiceError::Forbidden {
             reason: format!("file {id} is not public"),
         };
-        if rules.value.policies.publicity(&id) == Publicity::Off {
+        if rules.value.policies.publicity_once_extended(&id) == Publicity::Off {
             return Err(not_public());
         }
 
+        reads.policies = false;
         reads.files.push(id.clone());
         match &chunk {
             Some(chunk) => reads.chunks.push(chunk.clone()),

@@ -181,6 +181,7 @@ impl Files {
                 .finish()
         })?;
         let old = self.rules(Freshness::default(), deadline).await?;
+        let written = change.prefix.clone();
         prefix::resolve(
             &mut change,
             &old.value.policies,
@@ -188,6 +189,9 @@ impl Files {
         )?;
         let prefix = change.prefix.clone();
         let new = change.changed(self.base.ids.request(), &old.value, &self.base.rules_context());
+        if new.is_ok() && change.coverage == Coverage::Name {
+            Box::pin(self.base.check_prefix(&written, deadline)).await?;
+        }
         if let Ok(new) = &new
             && (change.copies.flatten().is_some() || change.data_shards.flatten().is_some())
         {
