@@ -156,7 +156,10 @@ fn number_of(path: &Path) -> usize {
 
 /// Returns the components of a path. Simulations spend much of their time on paths, and [`Path::iter`] is slower.
 fn names_in(path: &Path) -> impl Iterator<Item = &str> {
-    path.to_str().unwrap().split('/').filter(|name| !name.is_empty())
+    path.to_str()
+        .unwrap()
+        .split('/')
+        .filter(|name| !matches!(*name, "" | "."))
 }
 
 impl Default for Disk {
