@@ -43,7 +43,7 @@ async fn mirror_to(
         ("COORDINATOR_ENDPOINT", rest.base()),
         ("XDG_CACHE_HOME", cache.to_str().unwrap()),
     ];
-    let command = ["file", "put", folder.to_str().unwrap(), "--durability=1"];
+    let command = ["file", "put", folder.to_str().unwrap()];
     let arguments = [&command[..], options].concat();
     let output = run_to_end("coordinator", &arguments, &environment).await;
     assert_eq!(output.code, Some(0), "{output:?}");
@@ -64,9 +64,9 @@ async fn read_by_mirror(network: &StorageNetwork, options: &[&str]) -> Vec<Strin
     mirror_to(network, network, options).await.0
 }
 
-/// One node has all the copies that a file needs.
+/// A file is healthy as soon as it is committed.
 async fn start() -> StorageNetwork {
-    StorageNetwork::start_with(1, &["--set=coordinator.replication_factor=1"]).await
+    StorageNetwork::start_with(2, &["--set=coordinator.replication_factor=2"]).await
 }
 
 async fn stored(network: &StorageNetwork, id: &str) -> Vec<u8> {
