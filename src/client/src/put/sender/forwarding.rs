@@ -287,8 +287,12 @@ impl<'r> Round<'r> {
             }
         }
 
+        let is_small = chunk.size < LARGE_CHUNK;
+        if is_small && (has_missed || first_took.is_some()) {
+            forwarder.record_small_chunk(first_took.is_some());
+        }
         let Some(took) = first_took else {
-            if has_missed {
+            if has_missed && !is_small {
                 forwarder.record_failure();
             }
             return;

@@ -30,6 +30,9 @@ const REMEMBER_FOR: Duration = Duration::from_mins(2);
 /// After this many nodes in a row have forwarded too slowly, the others are taken to be no faster.
 const MAX_FAILURES: u32 = 3;
 
+/// A node is unfit once it has missed this many more small chunks than it has delivered. One hiccup can hit 16 of them.
+const MAX_SMALL_MISSES: u32 = 24;
+
 /// Clones share their measurements.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Uplink {
@@ -59,6 +62,7 @@ struct Peer {
     is_local: bool,
     /// `None` if it does not forward, or has done so too slowly.
     offer: Option<Offer>,
+    small_misses: u32,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -148,6 +152,7 @@ impl Uplink {
             seen_at: Instant::now(),
             is_local: answer.is_some_and(|(probe, time)| probe.is_local || time < LAN_PROBE),
             offer,
+            small_misses: 0,
         };
         self.state.lock().nodes.insert(node.to_owned(), peer);
     }
@@ -284,7 +289,25 @@ impl Forwarder<'_> {
         self.uplink.state.lock().failures = None;
     }
 
-    /// Records the opposite. The node forwards nothing for a while.
+    /// Records if a small chunk has reached another node in time. Among thousands, some are late through no fault of this one.
+    pub(crate) fn record_small_chunk(&self, has_arrived: bool) {
+        let mut state = self.uplink.state.lock();
+        let Some(peer) = state.nodes.get_mut(self.node) else {
+            return;
+        };
+        peer.small_misses = if has_arrived {
+            peer.small_misses.saturating_sub(1)
+        } else {
+            peer.small_misses.saturating_add(1)
+        };
+        let is_unfit = peer.small_misses >= MAX_SMALL_MISSES;
+        drop(state);
+        if is_unfit {
+            self.record_failure();
+        }
+    }
+
+    /// Records that the node was slower than the client. It forwards nothing for a while.
     pub(crate) fn record_failure(&self) {
         let mut state = self.uplink.state.lock();
         let Some(peer) = state.nodes.get_mut(self.node) else {
@@ -368,6 +391,23 @@ mod tests {
             drop(running);
             assert!(!uplink.wants_forwarding(size));
         }
+    }
+
+    #[tokio::test]
+    async fn node_stays_fit_after_hiccups_but_not_if_most_small_chunks_are_late() {
+        let uplink = Uplink::default();
+        probe(&uplink, "a", 300, Some(u64::MAX));
+        let forwarder = uplink.choose(&["a"]).unwrap();
+        for has_arrived in [false, true, false] {
+            for _ in 0..16 {
+                forwarder.record_small_chunk(has_arrived);
+            }
+            assert!(uplink.choose(&["a"]).is_some());
+        }
+        for _ in 0..16 {
+            forwarder.record_small_chunk(false);
+        }
+        assert!(uplink.choose(&["a"]).is_none());
     }
 
     #[tokio::test(start_paused = true)]
