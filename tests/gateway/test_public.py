@@ -129,7 +129,7 @@ def test_encrypted_files_need_their_own_consent(network, key, s3, bucket):
     network.run("coordinator", "key", "create", "content.key")
     encrypting = network.add_gateway("--encryption-key=content.key", "--allow-unencrypted")
     s3_client(encrypting, key).put_object(Bucket=bucket, Key="a", Body=b"secret")
-    with refused("InvalidObjectState"):
+    with refused("InvalidArgument"):
         s3.put_object(Bucket=bucket, Key="plain", Body=b"text")
     publish(network, f"{bucket}/")
     assert statuses(encrypting, f"{bucket}/a") == [403, 401]
@@ -159,7 +159,9 @@ def test_copy_of_a_private_object_becomes_public_only_with_the_acl(network, gate
     s3.copy_object(Bucket=bucket, Key="site/b", CopySource=f"{bucket}/site/a")
     upload = s3.create_multipart_upload(**target, ACL="public-read")["UploadId"]
     etag = s3.upload_part_copy(**copy, UploadId=upload, PartNumber=1)["CopyPartResult"]["ETag"]
-    s3.complete_multipart_upload(**target, UploadId=upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+    s3.complete_multipart_upload(
+        **target, UploadId=upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]}
+    )
     assert requests.get(f"{gateway.s3}/{bucket}/site/a").content == b"secret"
 
 

@@ -38,8 +38,6 @@ pub enum Cause {
     CertificateExpired,
     /// The storage nodes stayed busy until the timeout.
     NodesBusy,
-    /// The content is plain, but a policy or the other files of its folder call for encryption.
-    EncryptionRequired,
 }
 
 impl Cause {
@@ -77,7 +75,6 @@ impl Cause {
             "no active nodes" => Some(Self::NoActiveNodes),
             "nodes full" => Some(Self::NodesFull),
             "chunk being deleted" => Some(Self::ChunkBeingDeleted),
-            "encryption required" => Some(Self::EncryptionRequired),
             "too old" => Some(Self::WatchTooOld),
             _ => None,
         }

@@ -141,7 +141,6 @@ impl Failure {
     /// Converts the error of a transfer, in whose course the SDK makes requests of its own.
     pub(crate) fn of_transfer(error: ClientError) -> Self {
         match error.status() {
-            _ if error.cause() == Some(Cause::EncryptionRequired) => error.into(),
             // These are not about the client's file: an upload has ended or lacks copies. Clients must try again.
             Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT) => Code::ServiceUnavailable.with(error),
             _ => error.into(),
@@ -165,7 +164,7 @@ impl Failure {
                 "There is not enough space. Delete some files, or ask the operator of the network for more."
             }
             Code::InvalidObjectState => {
-                "This file cannot be opened or stored here. It or its folder is probably encrypted with a key that this site does not have."
+                "This file cannot be opened or replaced here. It is probably encrypted with a key that this site does not have."
             }
             Code::ServiceUnavailable | Code::SlowDown | Code::InternalError => {
                 "The storage network cannot do this at the moment. Try again in a few minutes."
@@ -276,7 +275,6 @@ fn code_of_rejection(status: StatusCode, cause: Option<Cause>) -> Code {
         401 => Code::Unauthenticated,
         403 => Code::AccessDenied,
         404 => Code::NoSuchKey,
-        409 if cause == Some(Cause::EncryptionRequired) => Code::InvalidObjectState,
         409 => Code::OperationAborted,
         412 => Code::PreconditionFailed,
         429 => Code::SlowDown,
