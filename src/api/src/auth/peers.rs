@@ -1,6 +1,6 @@
 //! Keeps callers with public addresses away from the port for replicas while it accepts connections without TLS.
 //!
-//! Whoever reaches that port can join the cluster and read all its data, whatever `auth.mode` is.
+//! A caller at that port can join the cluster and read all its data, whatever `auth.mode` is.
 
 use std::io;
 use std::net::IpAddr;
