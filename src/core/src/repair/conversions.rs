@@ -15,8 +15,8 @@ use crate::units::{ByteSize, Millis, Timestamp};
 /// Conversions in which a node takes part at once. Each of their steps waits for a heartbeat, so fewer would leave fast nodes idle.
 const MAX_PER_NODE: usize = 64;
 
-/// They may need this fraction of the space and of the traffic that the node has left. Both figures are some seconds old.
-const SHARE_DIVISOR: u64 = 2;
+/// They may need this fraction of the space that the node has left, because uploads go on meanwhile.
+const SPACE_DIVISOR: u64 = 2;
 
 /// A conversion without a task for this long gives up its place, so that one that is stuck does not stop the others.
 const MAX_IDLE: Millis = Millis::from_seconds(30);
@@ -33,7 +33,7 @@ pub struct Conversions {
     deferred: BTreeMap<u64, Timestamp>,
     /// The leader has not seen all chunks yet.
     may_lack_some: bool,
-    /// Last time at which a limit on bandwidth was reached. Waiting for it is not being stuck.
+    /// Last time at which a limit on bandwidth or on tasks was reached. Waiting for it is not being stuck.
     throttled_at: Timestamp,
 }
 
@@ -73,6 +73,10 @@ impl Conversions {
         self.open.contains_key(id)
     }
 
+    pub(super) const fn may_lack_some(&self) -> bool {
+        self.may_lack_some
+    }
+
     /// Returns true unless conversions that have begun may be waiting for a place.
     pub(super) fn may_begin_new(&self) -> bool {
         !self.may_lack_some && self.deferred.is_empty()
@@ -90,17 +94,17 @@ impl Conversions {
             return true;
         };
         let total = load.size.plus(size);
-        let left = topology.room_for_shards(id).min(progress.capacity_of(node));
         let line_time = node
             .terms
             .time_to_send(total)
             .max(node.terms.time_to_receive(total));
         load.chunks < MAX_PER_NODE
-            && total.get() <= left.get() / SHARE_DIVISOR
+            && total.get() <= topology.room_for_shards(id).get() / SPACE_DIVISOR
+            && total <= progress.capacity_of(node)
             && line_time <= Workload::LINE_TIME
     }
 
-    /// Records that a conversion has a task. `target` is a node that has just been chosen for it.
+    /// Gives a conversion its place, or renews that. `target` is a node that has just been chosen for it.
     pub(super) fn enter(&mut self, id: &ChunkId, row: &ChunkRow, target: Option<&NodeId>, now: Timestamp) {
         self.deferred.remove(&digest(id));
         let conversion = self.open.entry(id.clone()).or_insert_with(|| Conversion {

@@ -7,7 +7,7 @@ use rand::RngExt as _;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 use zephyrfs_testkit::simulation::in_virtual_time;
-use zephyrfs_testkit::story::{CHUNK, Kind, LARGE_CHUNK, Owner, World as _};
+use zephyrfs_testkit::story::{CHUNK, Fill, Kind, LARGE_CHUNK, Owner, Plan, World as _};
 
 use crate::scene::{MINUTE, Scene};
 
@@ -20,7 +20,17 @@ struct Forms {
 }
 
 async fn with_owners(owners: &[Owner]) -> Scene {
-    let mut scene = Scene::of(7, 3, false).await;
+    // Only the owners limit the space of such a network. The stories fill it themselves.
+    let fill = Fill {
+        percent: 0,
+        data_shards: 1,
+        owners: owners.to_vec(),
+    };
+    let plan = Plan {
+        fill: Some(fill),
+        ..Scene::plan(7, 1, 3)
+    };
+    let mut scene = Scene::from_plan(&plan).await;
     scene.world.set_owners(owners).await;
     sleep(MINUTE).await;
     scene
@@ -53,7 +63,7 @@ async fn until(scene: &Scene, limit: Duration, is_reached: impl Fn(Forms) -> boo
             "{forms:?}: {}",
             scene.get(&["repair"]).await
         );
-        sleep(Duration::from_secs(2)).await;
+        sleep(Duration::from_secs(5)).await;
     }
 }
 

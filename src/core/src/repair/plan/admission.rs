@@ -126,6 +126,10 @@ impl<N: NodeLookup> Planner<'_, N> {
             return has_place && conversions.may_begin_new();
         }
         conversions.set_deferred(id, !has_place, now);
+        // It keeps the place that the previous leader gave it, even if its next step has to wait for a task slot.
+        if has_place && conversions.may_lack_some() {
+            conversions.enter(id, row, None, now);
+        }
         has_place
     }
 }

@@ -218,7 +218,11 @@ impl<N: NodeLookup> Planner<'_, N> {
         if reason == TaskReason::Coding {
             self.memory.conversions.enter(id, row, Some(target), now);
         }
-        if !self.memory.budget.allows(target, source.as_ref(), reason, now) {
+        let has_slots = self.workload.target_has_room(target, domain, TaskReason::Coding)
+            && source
+                .iter()
+                .all(|source| self.workload.source_has_room(source, TaskReason::Coding));
+        if !has_slots || !self.memory.budget.allows(target, source.as_ref(), reason, now) {
             self.memory.conversions.note_throttled(now);
         }
         self.plan.promises.push(piece.size(row.size));

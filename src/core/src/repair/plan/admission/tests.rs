@@ -140,14 +140,15 @@ fn fewer_conversions_run_on_nodes_with_little_space_or_traffic_or_a_slow_line() 
         row.size = ByteSize::new(32 << 20);
     }
     let small = chunks("small", 100, 3, 0);
+    // Shards leave the last hundredth of a disk free, so 151 MiB remain for them.
     let nearly_full = network(|mut node| {
         node.beat.stats.storage_available = ByteSize::new(256 << 20);
         node
     });
     let slow = network(|node| node.capability("upload-rate", "100"));
     for (page, nodes, expected) in [
-        (&large, nearly_full, 4),
-        (&small, with_traffic_used(46), 5),
+        (&large, nearly_full, 2),
+        (&small, with_traffic_used(46), 10),
         (&small, slow, 3),
     ] {
         assert_eq!(started(page, &nodes, &mut RepairMemory::default()), expected);
