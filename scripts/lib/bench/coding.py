@@ -59,7 +59,7 @@ def register(benchmarks: Benchmarks) -> None:
     parser.add_argument("--all-pairs", action="store_true", help="also read the file with each pair of nodes off")
 
     parser = benchmarks.add("coding-slow-node", measure_slow_node)
-    add_count(parser, "--rate", 10_000, "upload rate of the quick nodes in kB/s")
+    add_count(parser, "--rate", 10_000, "upload rate of the quick nodes in kB/s, at least 3200")
     add_count(parser, "--data-shards", 4, "data shards; there are two more nodes")
     add_count(parser, "--rounds", 5, "reads for each figure")
     parser.add_argument(

@@ -196,3 +196,26 @@ pub fn false_pieces(content: &[u8], pieces: &[Piece]) -> Result<Vec<usize>, Codi
     }
     Ok(positions)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{Piece, Search, Shard};
+
+    #[test]
+    fn search_covers_every_set_of_the_widest_layout() {
+        let widest = Shard::all().filter(|shard| shard.data() == 6);
+        let empty = |shard| Piece {
+            shard,
+            bytes: Vec::new(),
+        };
+        let pieces: Vec<_> = widest.map(empty).collect();
+        let search = Search {
+            pieces: pieces.iter().collect(),
+            tried: 0,
+            data: 6,
+            hash: blake3::hash(b""),
+            size: 0,
+        };
+        assert_eq!(search.sets().count(), 3_003);
+    }
+}

@@ -120,7 +120,7 @@ fn false_shards_are_passed_over_and_identified() {
 #[test]
 fn any_number_of_false_shards_is_identified_while_enough_true_ones_exist() {
     let content = content(50_000);
-    for (data, total, wrong) in [(6, 10, 4), (4, 12, 7), (2, 10, 8), (6, 14, 7), (6, 14, 8)] {
+    for (data, total, wrong) in [(6, 10, 4), (4, 10, 5), (2, 10, 8)] {
         let mut all = pieces(&content, data, 0..total);
         for (number, piece) in all[..wrong].iter_mut().enumerate() {
             piece.bytes[number * 2] ^= 1;

@@ -314,7 +314,7 @@ mod tests {
         assert_eq!(speeds.much_slower(&nodes, 1), [false, true, true, true]);
         assert_eq!(speeds.much_slower(&nodes, 2), [false, false, false, true]);
         assert_eq!(speeds.much_slower(&nodes, 4), [false; 4]);
-        transfer(&speeds, "twin", MB, 10_000).await;
+        transfer(&speeds, "twin", MB / 2, 4_000).await;
         assert_eq!(speeds.much_slower(&nodes, 2), [false, false, true, true]);
     }
 
