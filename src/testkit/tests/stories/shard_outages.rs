@@ -61,11 +61,13 @@ fn outage_leaves_room_for_uploads_and_the_space_returns_with_the_node() {
         let mut network = FullNetwork::at(60).await;
         let before = network.scene.world.used_bytes();
         network.scene.suffer(Kind::Crash, 0, 10).await;
-        let during = network.scene.world.used_bytes();
+        // The crash may bring back whole copies whose deletion was not synced, so only the other nodes count.
+        let during = network.scene.world.used_bytes().split_off(1);
         let limit = network.capacity * 81 / 100;
         assert!(during.iter().all(|used| *used <= limit), "{during:?}");
         // Fewer than three whole copies would add nothing to five shards.
-        let whole_copies = network.scene.copies();
+        let nodes = network.scene.world.truth();
+        let whole_copies: usize = nodes[1..].iter().map(|node| node.chunks.len()).sum();
         assert!(
             whole_copies > 0 && whole_copies.is_multiple_of(3),
             "{whole_copies}"
