@@ -6,10 +6,16 @@ use super::PlacementPolicy;
 use super::domain::{LEVEL_NAMES, LEVELS};
 use super::headroom::{Fit, Purpose};
 use super::tolerance::Spread;
-use super::topology::Topology;
+use super::topology::{Leaf, Topology};
 use crate::id::NodeId;
 use crate::row::{ChunkRow, Shard};
 use crate::units::ByteSize;
+
+impl Leaf {
+    fn has_space_for_shards(&self) -> bool {
+        self.headroom.fit(0, 1, Purpose::Shard) != Fit::No
+    }
+}
 
 impl Topology {
     /// Returns for each level the number of domains that must fail to make a chunk unreadable, if it has only its copies on these nodes.
@@ -58,10 +64,10 @@ impl Topology {
         }))
     }
 
-    /// Returns all nodes, each with true if it accepts chunks.
+    /// Returns all nodes, each with true if it has space for a small shard.
     pub fn nodes_with_space(&self) -> impl Iterator<Item = (&NodeId, bool)> {
         self.all_leaves()
-            .map(|leaf| (&self.leaf(leaf).id, self.leaf(leaf).weight > 0))
+            .map(|leaf| (&self.leaf(leaf).id, self.leaf(leaf).has_space_for_shards()))
     }
 
     /// Returns true if a node can take `size` bytes for a purpose, after `taken` bytes.
@@ -120,7 +126,7 @@ impl Topology {
                 next = domain.end;
                 let usable = domain
                     .map(|leaf| self.leaf(leaf))
-                    .filter(|leaf| is_usable(&leaf.id, leaf.weight > 0));
+                    .filter(|leaf| is_usable(&leaf.id, leaf.has_space_for_shards()));
                 room += usable.take(per_domain).count();
             }
             room < shards

@@ -440,9 +440,11 @@ fn network_that_release_0_19_has_filled_recovers() {
 
 #[test]
 fn outage_leaves_room_for_uploads_until_chunks_have_no_spare_shard() {
-    let mut model = Model::new(0, Shape::six_nodes(65));
-    for (node, levels) in [(0, 70..=80), (1, 81..=90)] {
-        model.nodes[node].state = State::Down;
+    for (lost, levels) in [(1, 70..=80), (2, 81..=90)] {
+        let mut model = Model::new(0, Shape::six_nodes(65));
+        for node in &mut model.nodes[..lost] {
+            node.state = State::Down;
+        }
         model.settle();
         let fullest = model.percents().into_iter().max().unwrap();
         assert!(levels.contains(&fullest), "{}", model.story());
@@ -465,6 +467,19 @@ fn chunk_that_cannot_gain_strength_takes_no_space_and_says_why() {
     let health = assess(row, &nodes, NOW, &model.policy());
     let lack = LackOfRoom::of((id, row), &health, model.shape.layout, &nodes, PLACEMENT);
     assert!(lack.unwrap().to_string().contains("below 80 % (3 needed)"));
+}
+
+#[test]
+fn node_that_is_full_for_uploads_still_counts_for_shards() {
+    for (percent, is_possible) in [(96, true), (100, false)] {
+        let model = Model::new(0, Shape::six_nodes(percent));
+        let topology = model.node_map().topology;
+        let checked = model
+            .shape
+            .layout
+            .check_nodes(&topology, PLACEMENT, |_, has_space| has_space);
+        assert_eq!(checked.is_ok(), is_possible, "{percent}");
+    }
 }
 
 #[test]

@@ -72,7 +72,7 @@ impl Files {
             .obstacle_to(Layout::new(layout.strength + 1, layout.data))
             .await?
         {
-            notes.push("There is no spare node. If one is lost, its chunks go back to whole copies, which need their space again.".to_owned());
+            notes.push("There is no spare node. If one is lost, its chunks go back to whole copies as far as there is room, and the others survive one failure less.".to_owned());
         }
         notes.push(format!(
             "Coding suits nodes that are always on: a read needs {} of a chunk's {} nodes, instead of any one.",

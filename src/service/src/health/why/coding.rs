@@ -3,8 +3,10 @@
 use zephyrfs_core::NodeMap;
 use zephyrfs_core::copies::Layout;
 use zephyrfs_core::id::{ChunkId, NodeId};
+use zephyrfs_core::placement::Purpose;
 use zephyrfs_core::repair::{CodingObstacle, assess, progress_of};
 use zephyrfs_core::row::{ChunkCopy, ChunkRow, CopyState, Form};
+use zephyrfs_core::units::ByteSize;
 
 use crate::health::Health;
 use crate::repair::brake_summary;
@@ -72,8 +74,9 @@ impl Health {
             placement,
             now,
         );
-        let can_be_whole = |(id, has_space): &(&NodeId, bool)| {
-            *has_space || health.available.contains(id) && row.form_on(id).shard().is_none()
+        let can_be_whole = |(id, _): &(&NodeId, bool)| {
+            let has_room = nodes.topology.fits(id, ByteSize::ZERO, row.size, Purpose::Repair);
+            has_room || health.available.contains(id) && row.form_on(id).shard().is_none()
         };
         let with_room = nodes
             .topology
