@@ -327,7 +327,7 @@ async fn rotation_gives_current_files_the_new_key_and_keeps_their_details() {
         "file put @source --id d/plain --allow-unencrypted",
         "file put @source --id d2/lost --encryption-key @lost",
         "file put @source --encryption-key @old",
-        "policy set d/ --keep-deleted 1d --quota 1",
+        "policy set d/ --keep-deleted 1d --quota 1 --history-budget 1MB",
     ] {
         network.ask(command).await;
     }
