@@ -3,6 +3,7 @@
 //! A revocation deletes the row of a token or link. So a missing row counts as revoked, but only in a state that once had it.
 
 mod files;
+mod retention;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use crate::id::{FileId, NodeId};
 use crate::row::{
     DesiredState, History, NamedRow, ObservedState, Policies, PolicyRow, Publicity, Row, TokenKind,
 };
-use crate::units::{AppliedIndex, Timestamp};
+use crate::units::{AppliedIndex, Millis, Timestamp};
 
 /// The place of a state in the life of a cluster.
 #[derive(Debug, Clone, Default)]
@@ -23,6 +24,8 @@ pub struct Lineage {
     pub complete_until: Timestamp,
     /// Its history, whose start stays the same through restores.
     pub history: Option<History>,
+    /// Its default retention, if that is known.
+    pub retention: Option<Millis>,
 }
 
 /// The rows of a state that give or deny access.
@@ -93,6 +96,8 @@ pub struct Revocations {
     policies: BTreeMap<String, PolicyRow>,
     withheld: BTreeSet<FileId>,
     descriptions: BTreeSet<String>,
+    /// A default retention that is longer than the backup's.
+    retention: Option<Millis>,
 }
 
 impl Revocations {
@@ -104,6 +109,7 @@ impl Revocations {
         self.learn_credentials(backup, other);
         self.learn_removed_nodes(backup, other);
         if other.has_seen(backup.complete_until(), backup) {
+            self.learn_retention(backup, other);
             self.learn_publicity(backup, other);
             self.learn_removed_files(backup, other);
         }
@@ -291,7 +297,7 @@ mod tests {
             cluster_id: cluster_id.to_owned(),
             index: AppliedIndex::new(time),
             complete_until: at(time),
-            history: None,
+            ..Lineage::default()
         };
         grants
     }

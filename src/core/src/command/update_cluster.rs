@@ -90,7 +90,7 @@ impl UpdateCluster {
                     };
                 }
                 if row.settings == DataSettings::default() {
-                    row.settings = *settings;
+                    row.adopt_settings(*settings);
                 }
                 if context.tracks_copies() {
                     row.record_gap(context.now);
@@ -369,5 +369,23 @@ mod tests {
             Timestamp::EPOCH
         );
         assert_eq!(update(&mut world, delete(true)).unknown_deletable_until, until);
+    }
+
+    #[test]
+    fn imported_state_keeps_a_retention_that_is_longer_than_the_configured_one() {
+        let days = |count: u64| Millis::from_seconds(count * 86_400);
+        let keeping = |count| DataSettings {
+            keep_deleted: Some(days(count)),
+            ..settings(3)
+        };
+        let (mut world, _) = world_with_history(Version::NEWEST);
+        update(&mut world, UpdateCluster::ChangeSettings(keeping(90)));
+        let row = supervise(&mut world, "a");
+        for (configured, expected) in [(30, 90), (100, 100)] {
+            let timeline = row.timeline(row.supervised_at);
+            let mut imported = ClusterRow::default().imported(timeline, row.supervised_at);
+            imported.adopt_settings(keeping(configured));
+            assert_eq!(imported.settings, keeping(expected));
+        }
     }
 }

@@ -116,6 +116,15 @@ impl ClusterRow {
         self.keep_uploaded = (retention != self.settings.gc_grace).then_some(retention);
     }
 
+    /// Takes the first settings. An imported state keeps a longer retention, until an operator applies the shorter one.
+    pub(crate) fn adopt_settings(&mut self, settings: DataSettings) {
+        let longer = self.keep_uploaded.filter(|kept| *kept > settings.retention());
+        self.settings = DataSettings {
+            keep_deleted: longer.or(settings.keep_deleted),
+            ..settings
+        };
+    }
+
     /// Row of a state that was imported, or that has lost changes.
     #[must_use]
     pub fn restored(self) -> Self {
@@ -131,6 +140,7 @@ impl ClusterRow {
         Self {
             // All earlier time counts as a pause, so that no file expires sooner than its lifetime after the import.
             supervised_at: Timestamp::EPOCH,
+            keep_uploaded: timeline.as_ref().map(|timeline| timeline.retention),
             history: timeline.map(|timeline| timeline.into_history(latest)),
             ..self.restored()
         }
@@ -142,6 +152,7 @@ impl ClusterRow {
         Some(Timeline {
             complete_until,
             history,
+            retention: self.keep_uploaded.unwrap_or(self.settings.gc_grace),
         })
     }
 

@@ -39,6 +39,8 @@ pub struct Timeline {
     pub complete_until: Timestamp,
     /// The history of the dumped state.
     pub history: History,
+    /// Its default retention, which the configuration of the restored cluster may lack.
+    pub retention: Millis,
 }
 
 impl Timeline {

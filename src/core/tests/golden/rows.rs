@@ -345,6 +345,7 @@ golden!(timelines, "timeline", Timeline {
     Timeline { .. } => Timeline {
         complete_until: time(1),
         history: History { since: time(2), gaps: Some(vec![Gap { from: time(3), until: time(4) }]), ..History::default() },
+        retention: Millis::new(5),
     },
 });
 

@@ -68,6 +68,7 @@ fn grants_of(mut dump: DumpReader<Box<dyn Read>>, mut lineage: Lineage) -> Resul
     if let Some(timeline) = dump.timeline() {
         lineage.complete_until = timeline.complete_until;
         lineage.history = Some(timeline.history.clone());
+        lineage.retention = Some(timeline.retention);
     }
     grants.lineage = lineage;
     Ok(grants)
@@ -120,6 +121,7 @@ async fn grants_of_data(data: CurrentData) -> Result<Grants, CliError> {
         grants.lineage.cluster_id.clone_from(&cluster.cluster_id);
         grants.lineage.complete_until = cluster.supervised_at;
         grants.lineage.history.clone_from(&cluster.history);
+        grants.lineage.retention = Some(cluster.settings.retention());
     }
     let mut add = |row| {
         grants.add(row);

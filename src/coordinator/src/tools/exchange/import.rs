@@ -209,10 +209,14 @@ impl Source {
 
     /// Returns the history of the dump, once its end was read.
     fn timeline(&self) -> Option<Timeline> {
-        match &self.rows {
-            Rows::Dump(reader) => reader.timeline().cloned(),
-            Rows::Previous(..) => None,
-        }
+        let Rows::Dump(reader) = &self.rows else {
+            return None;
+        };
+        let timeline = reader.timeline()?.clone();
+        Some(match &self.amendment {
+            Some(amendment) => amendment.revocations.amend_timeline(timeline),
+            None => timeline,
+        })
     }
 
     fn next(&mut self) -> Result<DumpEntry, CliError> {

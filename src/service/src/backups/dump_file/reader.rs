@@ -304,6 +304,7 @@ mod tests {
         let timeline = zephyrfs_core::row::Timeline {
             complete_until: Timestamp::from_millis(7),
             history: zephyrfs_core::row::History::default(),
+            retention: zephyrfs_core::units::Millis::new(9),
         };
         let read = |timeline| {
             let mut writer = DumpWriter::begin(Vec::new(), "test").unwrap();
