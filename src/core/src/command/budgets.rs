@@ -31,14 +31,18 @@ pub(super) fn measure(id: &FileId, before: &View, after: &mut View) {
     }
 }
 
-/// Returns the size of the chunks of a new version that no current file has.
+/// Returns the size of the chunks of a new version that no current file has, or only one that keeps its versions for less time.
 fn released_bytes(id: &FileId, version: &FileRow, view: &View) -> ByteSize {
     let name = id.public();
     let successor = view.files.get(&name).map_or(&[][..], |row| &row.chunks);
     let continued: BTreeSet<&ChunkId> = successor.iter().map(|chunk| &chunk.id).collect();
     bytes_of(version, view, |chunk, home| {
         // A registration releases the chunks of its predecessor later, so the file itself may still be their home.
-        let is_in_other_file = home.is_some_and(|home| home.is_current() && *home != name);
+        let other = home.filter(|home| home.is_current() && **home != name);
+        let is_in_other_file = other.is_some_and(|other| {
+            view.policies
+                .counts_later(other, id, view.files.contains_key(other))
+        });
         !is_in_other_file && !continued.contains(chunk)
     })
 }

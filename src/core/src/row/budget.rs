@@ -1,5 +1,6 @@
 //! Budgets for history: the room that the versions of a folder may take.
 
+use super::cluster::DEFAULT_RETENTION;
 use super::{FileRow, Policies, PolicyRow, PolicySettings};
 use crate::id::{FileId, RequestId, Stage};
 use crate::rejection::Rejection;
@@ -80,6 +81,15 @@ impl Policies {
     pub fn budget_prefix(&self, file: &FileId) -> Option<&str> {
         let (prefix, _) = self.counting_rows(file.parts().0).pop()?;
         Some(prefix)
+    }
+
+    /// Returns true if a file will count as history for as long as a version, so that their common chunks need not count yet.
+    ///
+    /// Commands load only the policies of their own files and budgets, and not the configured retention.
+    pub(crate) fn counts_later(&self, file: &FileId, version: &FileId, is_loaded: bool) -> bool {
+        let is_known = is_loaded || self.budget_prefix(file) == self.budget_prefix(version);
+        let retention = |id: &FileId| self.keep_deleted(id, DEFAULT_RETENTION);
+        is_known && retention(file) >= retention(version)
     }
 
     /// Returns the budget of the policy with exactly this prefix.

@@ -13,7 +13,7 @@ const MIN_GAP: Millis = Millis::new(5_000);
 const MAX_GAPS: usize = 16;
 /// Value of `gc_grace` in the sample configuration.
 const DEFAULT_GC_GRACE: Millis = Millis::from_seconds(3_600);
-const DEFAULT_RETENTION: Millis = Millis::from_seconds(30 * 24 * 3_600);
+pub(super) const DEFAULT_RETENTION: Millis = Millis::from_seconds(30 * 24 * 3_600);
 
 /// State of the whole cluster that decides about deletions. The leader updates it every few seconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

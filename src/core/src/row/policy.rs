@@ -229,7 +229,7 @@ impl PolicyRow {
 
 impl Policies {
     /// Returns the policies that a read set asks for. A file needs those that cover it, and for each of their quotas the inner ones,
-    /// which its [usage](Self::usage) leaves out.
+    /// which its [usage](Self::usage) leaves out. Below a budget, it also has the policies that set a retention.
     #[must_use]
     pub fn selected_by(&self, reads: &ReadSet) -> Self {
         if reads.policies || self.0.is_empty() {
@@ -251,22 +251,24 @@ impl Policies {
                 covering.extend(all.filter(|(prefix, row)| row.ignores_form && row.covers(prefix, id)));
             }
         }
-        let has_quota = |(_, row): &(&String, &PolicyRow)| row.settings.quota.is_some();
+        let has_budget = |(_, row): &(&String, &PolicyRow)| row.settings.own_budget().is_some();
+        let affects_budget =
+            |inner: &(&String, &PolicyRow)| has_budget(inner) || inner.1.settings.keep_deleted.is_some();
         let mut selected = covering.clone();
         if !reads.file_policies.is_empty() {
             selected.extend(self.0.get_key_value(Self::SHARED_BUDGET));
         }
-        for (outer, row) in covering.into_iter().filter(has_quota) {
+        for (outer, row) in covering.into_iter().filter(has_budget) {
             if row.ignores_form {
-                let quotas = self.0.iter().filter(has_quota);
-                selected.extend(quotas.filter(|(inner, _)| row.covers(outer, inner)));
+                let relevant = self.0.iter().filter(affects_budget);
+                selected.extend(relevant.filter(|(inner, _)| row.covers(outer, inner)));
             }
             for start in [without_slash(outer), &format!("/{}", without_slash(outer))] {
                 let following = self.0.range::<str, _>((Bound::Included(start), Bound::Unbounded));
                 selected.extend(
                     following
                         .take_while(|(prefix, _)| prefix.starts_with(start))
-                        .filter(has_quota),
+                        .filter(affects_budget),
                 );
             }
         }

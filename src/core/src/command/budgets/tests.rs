@@ -175,3 +175,23 @@ fn history_moves_to_the_budget_of_a_new_quota_and_back() {
     files.set("a/", None, None);
     assert_eq!(files.history(SHARED), 100);
 }
+
+#[test]
+fn copy_in_a_folder_without_versions_does_not_make_history_free() {
+    for (copy, expected) in [("a/tmp/f", 100), ("tmp/f", 100), ("a/g", 0)] {
+        let mut files = Files::with_shared_budget(1_000);
+        files.set("a/", Some(500), None);
+        for prefix in ["a/tmp/", "tmp/"] {
+            let change = ChangePolicy {
+                prefix: prefix.to_owned(),
+                keep_deleted: Some(Some(Millis::new(0))),
+                ..ChangePolicy::default()
+            };
+            files.0.apply(Command::ChangePolicy(change)).unwrap();
+        }
+        files.put("a/f", &["1"]).unwrap();
+        files.compose("a/f".into(), copy, false).unwrap();
+        files.delete("a/f");
+        assert_eq!(files.history("a/"), expected, "{copy}");
+    }
+}
