@@ -2986,6 +2986,11 @@ pub struct PurgeVersionsResponse {
     #[serde(default)]
     #[schema(required)]
     pub next_page_token: ::core::option::Option<::prost::alloc::string::String>,
+    /// Earlier and later names of the folder. Their history loses some of these versions too.
+    #[prost(string, repeated, tag = "7")]
+    #[serde(default)]
+    #[schema(required)]
+    pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A file to make of stored content.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3068,6 +3073,12 @@ pub struct ComposeFileRequest {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]
     pub allow_weaker_policy: bool,
+    /// This is the first move of a whole folder, whose old prefix this is. The folder's history then follows it. Only the move of one
+    /// file that keeps its path below the folder has this effect.
+    #[prost(string, optional, tag = "21")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
+    pub renames_folder: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A current file, one of its versions, or an upload of the target.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]

@@ -121,6 +121,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         );
     }
     builder = builder.field_attribute(
+        ".zephyrfs.coordinator.ComposeFileRequest.renames_folder",
+        r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
+    );
+    builder = builder.field_attribute(
         ".zephyrfs.coordinator.NewUpload.allow_unencrypted",
         r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#,
     );

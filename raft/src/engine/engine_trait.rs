@@ -418,4 +418,8 @@ impl<R: AsyncRuntime> Engine for RaftEngine<R> {
     fn now(&self) -> Timestamp {
         self.cluster_time()
     }
+
+    fn system_time(&self) -> Option<std::time::SystemTime> {
+        Some(std::time::SystemTime::now())
+    }
 }

@@ -24,6 +24,8 @@ pub enum Cause {
     NoActiveNodes,
     /// Storage nodes are in service, but too full for a chunk.
     NodesFull,
+    /// Earlier versions have used up the budget for history.
+    HistoryFull,
     /// Every node that could take a chunk is still deleting an old copy of it.
     ChunkBeingDeleted,
     /// The replica no longer has the changes that a watch needs next.
@@ -72,6 +74,7 @@ impl Cause {
             "upload not found" => Some(Self::UploadNotFound),
             "too few copies" => Some(Self::TooFewCopies),
             "receipt missing" => Some(Self::ReceiptMissing),
+            "history full" => Some(Self::HistoryFull),
             "no active nodes" => Some(Self::NoActiveNodes),
             "nodes full" => Some(Self::NodesFull),
             "chunk being deleted" => Some(Self::ChunkBeingDeleted),

@@ -73,6 +73,8 @@ pub(crate) struct Failure {
     pub(crate) header: Option<(&'static str, String)>,
     /// The message is made of sentences that a page can show as they are.
     is_for_people: bool,
+    /// Deleting files would not help.
+    is_history_full: bool,
 }
 
 impl Code {
@@ -82,6 +84,7 @@ impl Code {
             message: message.to_string(),
             header: None,
             is_for_people: false,
+            is_history_full: false,
         }
     }
 
@@ -151,6 +154,9 @@ impl Failure {
     pub(crate) fn for_people(&self) -> String {
         let sentences = match self.code {
             _ if self.is_for_people => &self.message,
+            _ if self.is_history_full => {
+                "Deleted files and earlier versions have used up their space, so deleting files does not help. Wait until they expire, or ask the operator of the network to purge them or to give them more space."
+            }
             Code::Unauthenticated => {
                 "This sign-in or link is not valid any more. Ask the person who gave it to you for a new one."
             }
@@ -247,7 +253,10 @@ impl From<ClientError> for Failure {
                 status,
                 reason,
                 cause,
-            } => code_of_rejection(status, cause).with(reason),
+            } => Self {
+                is_history_full: cause == Some(Cause::HistoryFull),
+                ..code_of_rejection(status, cause).with(reason)
+            },
             ClientError::Spool(SpoolError::Full) => {
                 Code::SlowDown.with("slow transfers fill the gateway's --spool-size; retry later")
             }
@@ -387,5 +396,17 @@ mod tests {
     fn page_under_a_foreign_name_shows_the_remedy() {
         let failure = Failure::from(super::ForeignHost("nas.fritz.box".to_owned()));
         assert!(failure.for_people().contains("--allow-host nas.fritz.box"));
+    }
+
+    #[test]
+    fn full_history_does_not_advise_deleting_files() {
+        let error = ClientError::Rejected {
+            status: StatusCode::INSUFFICIENT_STORAGE,
+            reason: String::new(),
+            url: String::new(),
+            cause: Some(super::Cause::HistoryFull),
+        };
+        let advice = Failure::from(error).for_people();
+        assert!(advice.contains("deleting files does not help"), "{advice}");
     }
 }

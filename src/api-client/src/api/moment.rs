@@ -12,12 +12,15 @@ const MAX_AGE: Duration = Duration::from_hours(36_500 * 24);
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Moment {
-    /// A time of the cluster.
+    /// A time. It is refused while the time of the cluster is ahead of the coordinator's clock.
     Time(SystemTime),
     /// This long before now, by the clock of the cluster.
     Ago(Duration),
     /// A version of a single file, from the list of deleted files.
     Version(String),
+    /// A time that a coordinator has returned. It stays valid while the time of the cluster differs from the clocks.
+    #[doc(hidden)]
+    Pinned(String),
 }
 
 impl Moment {
@@ -28,6 +31,7 @@ impl Moment {
                 request.query("at", humantime::format_rfc3339_millis(time).to_string())
             }
             Self::Ago(age) => request.query("at", format!("{}ms", MAX_AGE.min(*age).as_millis())),
+            Self::Pinned(time) => request.query("at", format!("{time}-00:00")),
             Self::Version(version) => request.query("version", version),
         }
     }
@@ -35,6 +39,6 @@ impl Moment {
     /// Reads the time that a coordinator has made of a moment. Further requests need it, because an age would drift.
     #[doc(hidden)]
     pub fn pinned(text: &str) -> Option<Self> {
-        humantime::parse_rfc3339(text).ok().map(Self::Time)
+        text.strip_suffix('Z').map(|time| Self::Pinned(time.to_owned()))
     }
 }

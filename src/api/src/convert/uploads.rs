@@ -133,6 +133,7 @@ fields!(staged: StagedFile => {
 });
 
 fields!(purged: PurgedVersions => {
+    other_names,
     versions, bytes, has_current, next_page_token,
     success: true,
     message: "versions purged",

@@ -44,6 +44,8 @@ struct PurgedFolder {
     /// Current files, links and folders.
     deleted: usize,
     deleted_bytes: u64,
+    /// Earlier and later names of the folder.
+    other_names: Vec<String>,
 }
 
 /// Runs the command.
@@ -92,7 +94,7 @@ async fn purge_file(
 async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(), CliError> {
     session.set_default_timeout(FOLDER_TIMEOUT);
     let folder = format!("{}/", args.id.strip_suffix('/').unwrap_or(&args.id));
-    let name = display::escaped(&folder);
+    let mut name = display::escaped(&folder);
     if args.delete && folder == "/" {
         return Err(CliError::Local(
             "--delete would erase all files of the cluster; name a folder".to_owned(),
@@ -119,6 +121,10 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
         return Err(CliError::NotFound(format!(
             "{name} has no versions to purge; see `coordinator file list --deleted`"
         )));
+    }
+    if !planned.other_names.is_empty() {
+        let others = display::escaped(&planned.other_names.join(", "));
+        name = format!("{name}, including the history that it shares with {others} through a rename");
     }
     let plan = planned.describe(&name);
     let remainder = if args.delete { "" } else { "Current files stay.\n" };
@@ -179,6 +185,7 @@ async fn purge_versions(
             .read()?;
         total.versions = total.versions.saturating_add(page.versions);
         total.bytes = total.bytes.saturating_add(page.bytes);
+        total.other_names = page.other_names;
         if page.next_page_token.is_none() {
             return Ok(total);
         }

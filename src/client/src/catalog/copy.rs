@@ -318,20 +318,28 @@ impl Copying<'_> {
         let (folders, files): (Vec<_>, Vec<_>) = entries
             .into_iter()
             .partition(|(_, version)| version.kind == Kind::Folder);
+        let mut begins_rename = self.moves && self.is_folder && !self.options.dry_run;
         for entries in [files, folders] {
             if !report.failures.is_empty() {
                 break;
             }
-            let place = |(id, version): (String, Version)| async move {
+            let place = |(id, version): (String, Version), begins_rename: bool| async move {
                 let target = self.new_id(&id);
-                let result = self.place(&id, &target, &version).await;
+                let result = self
+                    .place((id.as_str(), target.as_str()), &version, begins_rename)
+                    .await;
                 (id, version.entry(target), result)
             };
-            let results: Vec<_> = stream::iter(entries)
-                .map(place)
-                .buffer_unordered(REQUESTS)
-                .collect()
-                .await;
+            let mut entries = entries.into_iter();
+            let mut results = Vec::new();
+            // The first move that succeeds records the rename, so no other one may overtake it.
+            while begins_rename && let Some(entry) = entries.next() {
+                let placed = place(entry, true).await;
+                begins_rename = placed.2.is_err();
+                results.push(placed);
+            }
+            let others = stream::iter(entries).map(|entry| place(entry, false));
+            results.extend(others.buffer_unordered(REQUESTS).collect::<Vec<_>>().await);
             for (id, entry, result) in results {
                 match result {
                     Ok(outcome) => report.record(vec![(entry, Ok(outcome))]),
@@ -342,7 +350,12 @@ impl Copying<'_> {
         report.sorted()
     }
 
-    async fn place(&self, id: &str, target: &str, version: &Version) -> Result<Outcome, ClientError> {
+    async fn place(
+        &self,
+        (id, target): (&str, &str),
+        version: &Version,
+        begins_rename: bool,
+    ) -> Result<Outcome, ClientError> {
         let exists = || ClientError::Refused(format!("{target} exists; add --overwrite to replace it"));
         if id == target {
             return Ok(Outcome::Unchanged);
@@ -380,6 +393,7 @@ impl Copying<'_> {
             moves: self.moves,
             may_replace,
             allows_weaker_policy: self.options.allow_weaker_policy || lacks_policies,
+            renames_folder: begins_rename.then_some(self.source.as_str()),
         };
         if self.options.dry_run {
             return self

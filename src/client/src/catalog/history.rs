@@ -209,7 +209,8 @@ impl Transfer {
         };
         let delete = is_exact && options.delete;
         let is_single = then.get(id).is_some_and(|version| version.kind != Kind::Folder);
-        if is_exact && then.is_empty() && unknown.is_empty() && (!delete || now.is_empty()) {
+        // Even with `delete`: a mistyped moment must not empty a folder.
+        if is_exact && then.is_empty() && unknown.is_empty() {
             return Err(ClientError::NotFound(format!(
                 "there was no file or folder {id} at that moment"
             )));

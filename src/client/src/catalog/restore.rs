@@ -204,7 +204,10 @@ fn leave_out_earlier_deletions(
     let is_with_folder = |version: &DeletedVersion| {
         !version.deleted_with.is_empty() && prefix.starts_with(&version.deleted_with)
     };
-    let Some(latest) = versions.iter().find(|version| is_missing(version)) else {
+    // The entry of an emptied folder may be removed much later, so its files decide.
+    let missing = || versions.iter().filter(|version| is_missing(version));
+    let latest_file = missing().find(|version| !version.entry.id.ends_with('/'));
+    let Some(latest) = latest_file.or_else(|| missing().next()) else {
         return 0;
     };
     let is_announced = is_with_folder(latest);
@@ -212,10 +215,11 @@ fn leave_out_earlier_deletions(
         return 0;
     }
     // What ended before this time belongs to an earlier deletion.
-    let mut limit = latest.deleted_at;
+    let emptied_at = latest.deleted_at;
+    let mut limit = emptied_at;
     let mut earlier = 0;
     versions.retain(|version| {
-        if !is_missing(version) {
+        if !is_missing(version) || version.deleted_at > emptied_at {
             return true;
         }
         if version.deleted_at < limit || is_announced && !is_with_folder(version) {

@@ -50,7 +50,7 @@ pub use assign_replicas::{AssignReplicas, CopyPlan};
 pub use assign_verifications::{AssignVerifications, VerificationPlan};
 pub use author::Author;
 pub use change_named_row::{ChangeNamedRow, NamedChange};
-pub use compose_file::{ComposeFile, Source, VouchedCopy, confirmed_copies};
+pub use compose_file::{ComposeFile, FolderRename, Source, VouchedCopy, confirmed_copies};
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf, DeleteWithFolder};
 pub use discard_files::DiscardFiles;

@@ -20,6 +20,8 @@ const MAX_COUNT_AGE: Millis = Millis::from_seconds(30);
 pub struct Facts<'a> {
     /// Current time. The node map has its own, earlier one.
     pub now: Timestamp,
+    /// That time is far ahead of this replica's clock.
+    pub is_ahead_of_clock: bool,
     /// Settings in effect.
     pub settings: HealthSettings,
     /// All storage nodes.

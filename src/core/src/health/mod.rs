@@ -98,6 +98,9 @@ fn cluster_problems(facts: &Facts<'_>) -> Vec<Problem> {
         count: facts.wide_prefixes.len() as u64,
         details: Details::Prefixes(facts.wide_prefixes.to_vec()),
     });
+    if facts.is_ahead_of_clock {
+        problems.push(Problem::single(ProblemKind::TimeAhead, Details::None));
+    }
     if facts.replicas_differ {
         problems.push(Problem::single(ProblemKind::ReplicasDiffer, Details::None));
     }

@@ -108,6 +108,7 @@ problem_kinds! {
     FilesDegraded, "files_degraded", Notice;
     FilesUnconfirmed, "files_unconfirmed", Notice;
     NodesInDoubt, "nodes_in_doubt", Notice;
+    TimeAhead, "time_ahead", Notice;
     ConversionsAwaitTraffic, "conversions_await_traffic", Notice;
     ConversionsAwaitSleepers, "conversions_await_sleepers", Notice;
 }

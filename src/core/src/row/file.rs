@@ -75,6 +75,9 @@ pub struct Provenance {
     /// Of a version: the bytes with which it counts as history. `None` until they are measured.
     #[serde(default, rename = "history_bytes@17")]
     pub history_bytes: Option<ByteSize>,
+    /// Of the record of a folder's rename under its old name: the new one.
+    #[serde(default, rename = "moved_to@17")]
+    pub moved_to: Option<FileId>,
 }
 
 /// The id that a file had before a move.
@@ -255,6 +258,7 @@ impl FileRow {
                 restored_at: self.provenance.restored_at,
                 named_since: self.provenance.named_since,
                 moved_from: self.provenance.moved_from.clone(),
+                moved_to: self.provenance.moved_to.clone(),
                 fate: Fate::Purged,
                 ..Provenance::default()
             },

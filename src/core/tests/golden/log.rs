@@ -277,6 +277,7 @@ golden!(commands, "command", Command {
 golden!(restores_of_earlier_names, "restore_17", ComposeFile {
     ComposeFile { .. } => ComposeFile {
         restores_earlier_name: true,
+        begins_rename: Some(Box::new(zephyrfs_core::command::FolderRename { old: "a/".into(), new: "b/".into() })),
         ..ComposeFile::new(vec![Source::new("a".into())], "b".into(), Millis::new(3))
     },
 });

@@ -69,7 +69,10 @@ pub(super) fn routes() -> RouteTable {
     let comparison = Route::new(Method::GET, "/api/policy-changes").with(Place::Query, &["id", "to"]);
     let mut routes = RouteTable::default()
         .add(
-            call("/api/move", &["id", "to", "replace", "allow_weaker_policy"]),
+            call(
+                "/api/move",
+                &["id", "to", "replace", "allow_weaker_policy", "renames_folder"],
+            ),
             post(rename),
         )
         .add(
@@ -217,6 +220,8 @@ struct Move {
     replace: bool,
     #[serde(default)]
     allow_weaker_policy: bool,
+    #[serde(default)]
+    renames_folder: Option<String>,
 }
 
 async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<StatusCode> {
@@ -227,6 +232,7 @@ async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
             to,
             replace,
             allow_weaker_policy,
+            renames_folder,
         },
     ) = receive(&gateway, &request, body).await?;
     if id.ends_with('/') != to.ends_with('/') {
@@ -260,6 +266,7 @@ async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         target: &to,
         moves: true,
         allows_weaker_policy: allow_weaker_policy,
+        renames_folder: renames_folder.as_deref(),
         may_replace: replace && !is_folder || MoveRules::BROWSER.may_replace(is_folder, replaced_size),
     };
     match placement.carry_out(&files.api()).await? {

@@ -313,4 +313,8 @@ impl Engine for PostgresEngine {
     fn now(&self) -> Timestamp {
         self.shared.now()
     }
+
+    fn system_time(&self) -> Option<std::time::SystemTime> {
+        Some(std::time::SystemTime::now())
+    }
 }

@@ -94,8 +94,8 @@ pub enum ServiceError {
     },
     /// There are enough nodes for the copies of an upload, but too few of them have room.
     #[error(
-        "the file needs {wanted} copies, but the storage nodes have room for only {targets}; add nodes or disks, delete files and \
-         unfinished uploads, or ask for fewer copies with `coordinator policy set`"
+        "the file needs {wanted} copies, but the storage nodes have room for only {targets}; add nodes or disks, purge earlier \
+         versions (deleting a file only makes it one), abort unfinished uploads, or ask for fewer copies with `coordinator policy set`"
     )]
     NodesFull {
         /// Number of nodes with room for one of its chunks.

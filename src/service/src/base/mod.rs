@@ -26,7 +26,7 @@ use std::sync::atomic::AtomicU32;
 
 use prometheus::IntCounterVec;
 use zephyrfs_core::Engine;
-use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::units::{Millis, Timestamp};
 
 use cluster_state::ClusterState;
 use engine::Admission;
@@ -93,5 +93,13 @@ impl Base {
 
     pub(crate) fn now(&self) -> Timestamp {
         self.engine.now()
+    }
+
+    /// Returns the time by which the cluster is ahead of this machine's clock, if that is enough to mislead a user.
+    pub(crate) fn clock_lead(&self) -> Option<Millis> {
+        const TOLERANCE: Millis = Millis::from_seconds(60);
+        let system = self.engine.system_time()?.duration_since(std::time::UNIX_EPOCH);
+        let system = Timestamp::EPOCH.plus(system.unwrap_or_default().into());
+        Some(self.now().since(system)).filter(|lead| *lead > TOLERANCE)
     }
 }

@@ -1,6 +1,7 @@
 //! Copies, moves and joins files without transferring their content.
 
-use zephyrfs_core::command::{ComposeFile, Source};
+use zephyrfs_core::command::{ComposeFile, FolderRename, Source};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ContentHash, FileId, Stage};
 use zephyrfs_core::row::{Fingerprint, Metadata};
@@ -35,7 +36,16 @@ impl Files {
         let is_dry_run = request.dry_run;
         let allows_weaker_policy = request.allow_weaker_policy;
         let vouchers = std::mem::take(&mut request.vouchers);
+        let renamed_folder = request.renames_folder.take();
         let mut command = self.composition(request)?;
+        if let Some(folder) = renamed_folder
+            && self.base.has_version(Version::RENAMES)
+        {
+            let is_visible = |rename: &FolderRename| {
+                context.scope.shows(rename.old.as_str()) && context.scope.shows(rename.new.as_str())
+            };
+            command.begins_rename = rename_of(&folder, &command).filter(is_visible).map(Box::new);
+        }
         let idempotency = self.base.idempotency(&context, || fingerprint_of(&command))?;
         let is_restore = command.is_restore();
         let target_file = command.target.public();
@@ -178,6 +188,7 @@ impl Files {
             dry_run: _,
             vouchers: _,
             allow_weaker_policy: _,
+            renames_folder: _,
         } = request;
         let limits = &self.base.limits;
         let file: FileId = id(&limits.for_files(), "file_id", file_id)?;
@@ -250,6 +261,22 @@ impl Files {
         }
         byte_size("sources", size.to_wire(), self.base.limits.max_file_size).map(drop)
     }
+}
+
+/// Returns the rename of a folder that a move begins; `None` unless one file leaves it and keeps its path below it.
+fn rename_of(old: &str, command: &ComposeFile) -> Option<FolderRename> {
+    let [Source { file, .. }] = &command.sources[..] else {
+        return None;
+    };
+    let path = file.as_str().strip_prefix(old)?;
+    let new = command.target.as_str().strip_suffix(path)?;
+    let is_move = command.removes_sources && file.is_current() && command.target.is_current();
+    let are_folders = old.ends_with('/') && new.ends_with('/');
+    let is_nested = old.starts_with(new) || new.starts_with(old);
+    (is_move && are_folders && !is_nested).then(|| FolderRename {
+        old: old.into(),
+        new: new.into(),
+    })
 }
 
 fn outcome_of(At { index, value }: At<Response>) -> Result<At<FileOutcome>, ServiceError> {

@@ -1,25 +1,20 @@
 //! Finds the names that a file or a folder had before it was renamed.
 //!
-//! Versions stay under the name with which they ended, and a moved file records where it came from. A folder is only the start of
-//! ids, and moves file by file, so its rename is concluded from those records.
+//! Versions stay under the name with which they ended, and a moved file records where it came from. The first move of a folder
+//! leaves a [record](zephyrfs_core::command::FolderRename) under both of its names.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::row::{Fate, FileRow, MovedFrom};
-use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_core::units::Timestamp;
 
 use super::Files;
-use super::history::{Past, Selection};
 use crate::base::{RequestContext, ServiceError};
 
 /// Limits for the names that one search follows, and for the folders above each.
 const MAX_NAMES: usize = 32;
 const MAX_DEPTH: usize = 32;
-/// A folder is judged by this number of its first files, and of its first versions.
-const SAMPLE: usize = 128;
-/// Limit for the folders that may be earlier names of one folder. Each costs several reads.
-const MAX_CANDIDATES: usize = 4;
 
 const NEVER: Timestamp = Timestamp::from_millis(u64::MAX);
 
@@ -29,7 +24,7 @@ pub(super) struct EarlierName {
     pub(super) name: String,
     /// The versions that ended before this time belong to another file.
     pub(super) since: Timestamp,
-    /// The times of the first and the last move of the rename. They are equal for a single file.
+    /// The time of the move. A folder has several if its rename was interrupted and repeated.
     first_move: Timestamp,
     pub(super) last_move: Timestamp,
     /// The name has changed because that of a folder has.
@@ -52,13 +47,21 @@ impl EarlierName {
     pub(super) fn includes(&self, version: &FileId, row: &FileRow) -> bool {
         let is_during_rename = version.deleted_at().is_some_and(|end| self.first_move <= end);
         let is_left_by_rename = row.provenance.fate == Fate::Moved && is_during_rename;
-        self.spans(version) && !is_left_by_rename
+        self.spans(version, row) && !is_left_by_rename
     }
 
-    /// Returns true if a version under this name ended while the file had the name.
-    pub(super) fn spans(&self, version: &FileId) -> bool {
-        let end = version.deleted_at();
-        end.is_some_and(|end| (self.since..=self.last_move).contains(&end))
+    /// Returns true if a version under this name is one of the renamed file or folder.
+    pub(super) fn spans(&self, version: &FileId, row: &FileRow) -> bool {
+        let Some(end) = version.deleted_at() else {
+            return false;
+        };
+        if !self.is_of_folder {
+            return (self.since..=self.last_move).contains(&end);
+        }
+        // The files of a folder move after its rename has begun, so their starts count.
+        let start = row.current_since();
+        let is_of_earlier_folder = start <= self.since && end < self.first_move;
+        start <= self.last_move && !is_of_earlier_folder
     }
 }
 
@@ -71,11 +74,18 @@ fn merge(renames: &mut BTreeMap<String, EarlierName>, new: EarlierName) {
     known.last_move = known.last_move.max(last_move);
 }
 
-/// Returns the folder from which a file has come into `folder`, if it has kept its path below that.
-fn source_folder<'m>(folder: &str, id: &str, from: &'m MovedFrom) -> Option<&'m str> {
-    let source = from.id.as_str().strip_suffix(id.strip_prefix(folder)?)?;
-    let is_nested = source.starts_with(folder) || folder.starts_with(source);
-    (source.ends_with('/') && !is_nested).then_some(source)
+/// Returns the folders on a path, the innermost first, each with the rest of the path.
+fn folders_on(path: &str) -> Vec<(&str, &str)> {
+    let slashes = path.rmatch_indices('/').take(MAX_DEPTH);
+    slashes.map(|(slash, _)| path.split_at(slash + 1)).collect()
+}
+
+/// The renames that are recorded under the name of a folder, the oldest first.
+#[derive(Default)]
+struct Records {
+    arrivals: Vec<MovedFrom>,
+    /// Each with its time and the new name.
+    departures: Vec<(Timestamp, FileId)>,
 }
 
 /// The facts about a version that tell to which file it belongs.
@@ -185,10 +195,7 @@ impl<'s> NameSearch<'s> {
         later: &EarlierName,
     ) -> Result<Vec<EarlierName>, ServiceError> {
         let mut names = BTreeMap::new();
-        let slashes = later.name.rmatch_indices('/').take(MAX_DEPTH);
-        let ends: Vec<usize> = slashes.map(|(slash, _)| slash + 1).collect();
-        for end in ends {
-            let (folder, rest) = later.name.split_at(end);
+        for (folder, rest) in folders_on(&later.name) {
             if !self.context.scope.shows(folder) {
                 break;
             }
@@ -197,7 +204,7 @@ impl<'s> NameSearch<'s> {
                 self.folders.insert(folder.to_owned(), renames);
             }
             for rename in self.folders.get(folder).into_iter().flatten() {
-                if rename.first_move <= later.last_move {
+                if rename.first_move <= later.last_move && later.since <= rename.last_move {
                     let earlier = EarlierName {
                         name: format!("{}{rest}", rename.name),
                         last_move: rename.last_move.min(later.last_move),
@@ -211,62 +218,63 @@ impl<'s> NameSearch<'s> {
     }
 
     async fn renames_of_folder(&self, folder: &str) -> Result<Vec<EarlierName>, ServiceError> {
-        let base = &self.files.base;
-        let context = self.context;
-        let mut candidates = BTreeMap::new();
-        // The folders whose own entries have moved here.
-        let mut certain = Vec::new();
-        for stage in [Stage::Current, Stage::Deleted] {
-            let sample = base.files_below((stage, folder), None, SAMPLE, context.freshness, context.deadline);
-            for (id, row) in sample.await?.value.items {
-                let name = id.parts().0;
-                if let Some(from) = &row.provenance.moved_from
-                    && let Some(source) = source_folder(folder, name, from)
-                    && context.scope.shows(source)
-                {
-                    merge(&mut candidates, EarlierName::new(source, from.at, true));
-                    certain.extend((name == folder).then(|| source.to_owned()));
-                }
+        let mut renames = BTreeMap::new();
+        for from in self.records(folder).await?.arrivals {
+            if self.context.scope.shows(from.id.as_str()) {
+                merge(&mut renames, EarlierName::new(from.id.as_str(), from.at, true));
             }
         }
-        let (mut renames, mut uncertain): (Vec<_>, Vec<_>) = candidates
-            .into_values()
-            .partition(|candidate| certain.contains(&candidate.name));
-        // A rename creates the folder, so it comes before the files that were moved into it.
-        uncertain.sort_by_key(|candidate| candidate.first_move);
-        for candidate in uncertain.into_iter().take(MAX_CANDIDATES) {
-            if self.is_rename(&candidate, folder).await? {
-                renames.push(candidate);
-            }
+        let mut renames: Vec<_> = renames.into_values().collect();
+        renames.sort_by_key(|rename| rename.first_move);
+        renames.truncate(MAX_NAMES);
+        for rename in &mut renames {
+            // A folder that had the old name before has taken its own history along.
+            let departures = self.records(&rename.name).await?.departures;
+            let times = departures.into_iter().map(|(at, _)| at);
+            let previous = times.filter(|at| *at < rename.first_move).max();
+            rename.since = previous.unwrap_or(Timestamp::EPOCH);
         }
         Ok(renames)
     }
 
-    /// Returns true if all files of one folder have moved away, and the other one had none before.
-    async fn is_rename(&self, source: &EarlierName, folder: &str) -> Result<bool, ServiceError> {
-        let moment = source.first_move.minus(Millis::new(1));
-        let has_left = |row: &FileRow| matches!(row.provenance.fate, Fate::Moved | Fate::Restored);
-        if !self.sample_at(&source.name, moment).await?.iter().all(has_left) {
-            return Ok(false);
+    /// Returns the names under which renamed folders show versions that are stored in this one.
+    pub(super) async fn later_names(&self, folder: &str) -> Result<BTreeSet<String>, ServiceError> {
+        let mut found = vec![(folder.to_owned(), Timestamp::EPOCH)];
+        let mut position = 0;
+        while let Some((name, since)) = found.get(position).cloned() {
+            for (outer, rest) in folders_on(&name) {
+                for (at, new) in self.records(outer).await?.departures {
+                    let later = format!("{new}{rest}");
+                    let is_new = found.iter().all(|(known, _)| *known != later);
+                    if since <= at && is_new && found.len() <= MAX_NAMES && self.context.scope.shows(&later) {
+                        found.push((later, at));
+                    }
+                }
+            }
+            position += 1;
         }
-        let has_arrived = |row: &FileRow| {
-            let from = row.provenance.moved_from.as_ref();
-            from.is_some_and(|from| from.id.as_str().starts_with(&source.name))
-        };
-        Ok(self.sample_at(folder, moment).await?.iter().all(has_arrived))
+        Ok(found.into_iter().skip(1).map(|(name, _)| name).collect())
     }
 
-    /// Returns the first files that a folder had at a moment.
-    async fn sample_at(&self, folder: &str, moment: Timestamp) -> Result<Vec<FileRow>, ServiceError> {
-        let past = Past {
-            moment,
-            with_later: false,
-        };
-        let page = self
+    async fn records(&self, folder: &str) -> Result<Records, ServiceError> {
+        let context = self.context;
+        let prefix = FileId::from(folder).staged_prefix();
+        let below = (Stage::Deleted, prefix.as_str());
+        let mut scan = self
             .files
-            .versions_at(Some(past), Selection::Below(folder), (None, SAMPLE), self.context)
-            .await?;
-        let rows = page.items.into_iter().map(|(_, row)| row);
-        Ok(rows.filter(|row| row.named_since() <= moment).collect())
+            .base
+            .scan_files(below, context.freshness, context.deadline);
+        let mut records = Records::default();
+        while let Some(page) = scan.next_page().await? {
+            for (id, row) in page {
+                let end = id.deleted_at();
+                let provenance = row.provenance;
+                // The folder's own entry may have moved too, but that version lasted beyond its move.
+                let arrival = provenance.moved_from.filter(|from| Some(from.at) == end);
+                records.arrivals.extend(arrival.map(|from| *from));
+                records.departures.extend(end.zip(provenance.moved_to));
+            }
+        }
+        Ok(records)
     }
 }

@@ -19,6 +19,8 @@ use crate::base::{RequestContext, ServiceError};
 
 /// A client's clock may be this far ahead. Beyond that, its time zone is probably wrong.
 const MAX_AHEAD: Millis = Millis::from_seconds(60);
+/// The offset that marks a time as one of the cluster, and not of a clock. In RFC 3339, it stands for an unknown zone.
+const CLUSTER_OFFSET: &str = "-00:00";
 /// Lookups of a file that is replaced during each.
 const ATTEMPTS: usize = 5;
 
@@ -57,6 +59,21 @@ pub(super) fn lost(gap: zephyrfs_core::row::Gap, now: Timestamp) -> ServiceError
     }
 }
 
+/// Refuses a time of a clock while the cluster's time is ahead, because it would select an earlier state.
+fn check_clock(text: &str, lead: Option<Millis>) -> Result<(), ServiceError> {
+    match lead {
+        Some(lead) if !text.ends_with(CLUSTER_OFFSET) => invalid(
+            "at",
+            format!(
+                "the time of the cluster is {} minutes ahead of the coordinator's clock, so a time would mean the wrong \
+                 moment; give an age such as 10m, or a version",
+                lead.get().saturating_add(30_000) / 60_000
+            ),
+        ),
+        _ => Ok(()),
+    }
+}
+
 fn is_same_version(one: &FileRow, other: &FileRow) -> bool {
     one.has_same_content(other) && one.current_since() == other.current_since()
 }
@@ -67,6 +84,9 @@ impl Files {
         let now = self.base.now();
         let time = DateTime::parse_from_rfc3339(text.trim())
             .map(|time| Timestamp::from_millis(time.timestamp_millis().try_into().unwrap_or(0)));
+        if time.is_ok() {
+            check_clock(text.trim(), self.base.clock_lead())?;
+        }
         match time
             .ok()
             .or_else(|| Some(now.minus(duration::parse(text)?.into())))
@@ -127,7 +147,7 @@ impl Files {
         let request = wire::ListFolderRequest {
             prefix: file.to_string(),
             exact: true,
-            at: to_text(self.moment(&at)?),
+            at: to_text(self.moment(&at)?).replace('Z', CLUSTER_OFFSET),
             ..Default::default()
         };
         for _ in 0..ATTEMPTS {
@@ -220,5 +240,19 @@ impl Files {
             items: complete.map(|(_, (_, version))| version).collect(),
             next: last.filter(|_| matches!(selection, Selection::Below(_))),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Millis, check_clock};
+
+    #[test]
+    fn time_of_a_clock_is_refused_while_the_cluster_is_ahead() {
+        let lead = Some(Millis::from_seconds(7_200));
+        let error = check_clock("2030-01-31T12:00:00Z", lead).unwrap_err();
+        assert!(error.to_string().contains("120 minutes ahead"), "{error}");
+        check_clock("2030-01-31T12:00:00Z", None).unwrap();
+        check_clock("2030-01-31T12:00:00-00:00", lead).unwrap();
     }
 }

@@ -15,7 +15,8 @@ use crate::nodes::NodeDetails;
 const FULL: &str = "active but too full";
 
 /// Space that belongs to no file.
-const HIDDEN_USE: &str = "; unfinished uploads reserve space until `coordinator file abort`, and failed ones keep theirs for coordinator.gc_grace";
+const HIDDEN_USE: &str = "; deleted files and earlier versions keep their space until they expire or `coordinator file purge` frees it, \
+                          unfinished uploads reserve space until `coordinator file abort`, and failed ones keep theirs for coordinator.gc_grace";
 
 impl Files {
     /// Adds the states of the nodes to the rejection of a file for which no node has room.

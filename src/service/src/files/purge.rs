@@ -1,5 +1,7 @@
 //! Removes the content of the earlier versions of a file or a folder before they expire.
 
+use std::collections::BTreeSet;
+
 use zephyrfs_core::command::{DiscardFiles, PAGE};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{FileId, Stage};
@@ -10,7 +12,7 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 
 use super::Files;
-use super::earlier_names::NameSearch;
+use super::earlier_names::{EarlierName, NameSearch};
 use super::stages::batches;
 use crate::base::validate::id;
 use crate::base::{
@@ -32,6 +34,8 @@ pub struct PurgedVersions {
     pub has_current: bool,
     /// Set if a folder may have further versions.
     pub next_page_token: Option<String>,
+    /// Earlier and later names of a folder, whose history loses versions too.
+    pub other_names: Vec<String>,
 }
 
 impl Files {
@@ -55,8 +59,7 @@ impl Files {
         let _turn = self.turns.take(0, &context).await?;
         let purged = if recursive {
             let token = page_token.unwrap_or_default();
-            self.purge_folder(file.as_str(), &token, dry_run, &context)
-                .await?
+            Box::pin(self.purge_folder(file.as_str(), &token, dry_run, &context)).await?
         } else {
             self.purge_file(&file, dry_run, &context).await?
         };
@@ -102,10 +105,7 @@ impl Files {
             let mut scan = self.base.scan_files(below, local_at(index), context.deadline);
             while let Some(mut page) = scan.next_page().await? {
                 if name != file.as_str() {
-                    page.retain(|(version, _)| {
-                        let mut all = earlier_names.iter();
-                        all.any(|earlier| earlier.name == name && earlier.spans(version))
-                    });
+                    retain_spanned(&mut page, name, &earlier_names);
                 }
                 has_history |= !page.is_empty();
                 self.purge_page(page, dry_run, &mut purged, context).await?;
@@ -119,6 +119,7 @@ impl Files {
     }
 
     /// Purges versions for a part of the request's time. Like a policy, it covers the folder with and without a leading slash.
+    /// The versions under its earlier names come last.
     async fn purge_folder(
         &self,
         folder: &str,
@@ -130,27 +131,38 @@ impl Files {
             return Err(InvalidField::new("file_id", "must end with a slash to name a folder").into());
         }
         let resumed: Option<(FileId, String)> = decode_token_pair(&self.base.limits.for_files(), token)?;
-        let resumed = resumed.map(|(file, version)| file.staged(Stage::Deleted, &version));
         let mut prefixes = Policies::spellings(if folder == "/" { "" } else { folder });
         prefixes.retain(|prefix| context.scope.shows(prefix));
-        let first = resumed.as_ref().map_or(Some(0), |last| {
-            let name = last.parts().0;
-            prefixes
-                .iter()
-                .position(|prefix| name.starts_with(prefix.as_str()))
-        });
-        let Some(first) = first else {
-            return Err(InvalidField::new("page_token", "belongs to another folder").into());
+        let spellings = prefixes.len();
+        let mut search = NameSearch::new(self, context);
+        let mut earlier_names = Vec::new();
+        let mut other_names = BTreeSet::new();
+        for prefix in &prefixes {
+            earlier_names.extend(search.earlier_names(prefix).await?);
+            other_names.extend(search.later_names(prefix).await?);
+        }
+        for earlier in &earlier_names {
+            if !prefixes.contains(&earlier.name) {
+                prefixes.push(earlier.name.clone());
+                other_names.insert(earlier.name.clone());
+            }
+        }
+        let (first, mut after) = match resumed {
+            None => (0, None),
+            Some((file, state)) => resumption(&file, &state, &prefixes)
+                .ok_or_else(|| InvalidField::new("page_token", "belongs to another folder"))?,
         };
         let until = clock::now() + time_left(context.deadline) / 4;
         let limit = if dry_run { PAGE } else { VERSIONS_PER_STEP };
         let mut purged = At {
             index: AppliedIndex::default(),
-            value: PurgedVersions::default(),
+            value: PurgedVersions {
+                other_names: other_names.into_iter().collect(),
+                ..PurgedVersions::default()
+            },
         };
         let mut freshness = context.freshness;
-        let mut after = resumed;
-        for prefix in &prefixes[first..] {
+        for (position, prefix) in prefixes.iter().enumerate().skip(first) {
             loop {
                 let below = (Stage::Deleted, prefix.as_str());
                 let At { index, value: page } = self
@@ -158,13 +170,18 @@ impl Files {
                     .files_below(below, after, limit, freshness, context.deadline)
                     .await?;
                 purged.index = index;
-                self.purge_page(page.items, dry_run, &mut purged, context).await?;
+                let mut versions = page.items;
+                if position >= spellings {
+                    retain_spanned(&mut versions, prefix, &earlier_names);
+                }
+                self.purge_page(versions, dry_run, &mut purged, context).await?;
                 freshness = local_at(purged.index);
                 after = page.next;
                 let Some(last) = &after else { break };
                 if has_passed(Some(until)) {
                     let (file, version) = last.parts();
-                    purged.value.next_page_token = Some(encode_token_pair(file, version));
+                    purged.value.next_page_token =
+                        Some(encode_token_pair(file, &format!("{position}-{version}")));
                     return Ok(purged);
                 }
             }
@@ -215,6 +232,22 @@ impl Files {
         let left = view.value.files.into_iter().filter(has_content);
         Ok(left.map(|(id, _)| id).collect())
     }
+}
+
+/// Returns the position of the prefix and the version at which the previous page ended.
+fn resumption(file: &FileId, state: &str, prefixes: &[String]) -> Option<(usize, Option<FileId>)> {
+    let (position, version) = state.split_once('-')?;
+    let position: usize = position.parse().ok()?;
+    let is_inside = file.as_str().starts_with(prefixes.get(position)?.as_str());
+    is_inside.then(|| (position, Some(file.staged(Stage::Deleted, version))))
+}
+
+/// Drops the versions of other files that have had an earlier name.
+fn retain_spanned(versions: &mut Vec<(FileId, FileRow)>, name: &str, earlier_names: &[EarlierName]) {
+    versions.retain(|(version, row)| {
+        let mut all = earlier_names.iter();
+        all.any(|earlier| earlier.name == name && earlier.spans(version, row))
+    });
 }
 
 fn has_content((_, version): &(FileId, FileRow)) -> bool {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use zephyrfs_core::command::PAGE;
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{FileId, Stage};
+use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::FileRow;
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_proto::coordinator as wire;
@@ -27,6 +28,14 @@ pub(super) struct ListedRow {
     pub(super) earlier_id: Option<String>,
     /// The next version has replaced it.
     pub(super) is_superseded: bool,
+}
+
+impl ListedRow {
+    /// Returns the internal id under which the row with this listed one is stored.
+    pub(super) fn stored_id(&self, listed: &FileId) -> FileId {
+        let (name, token) = listed.parts();
+        FileId::from(self.earlier_id.as_deref().unwrap_or(name)).staged(listed.stage(), token)
+    }
 }
 
 /// The starts of the ids before and after a rename.
@@ -280,13 +289,24 @@ impl Files {
         {
             return Ok(None);
         }
-        for earlier in names {
+        for earlier in &names {
             let place = (earlier.name.as_str(), is_exact);
             if self.was_in_use(place, moment, usize::MAX, context).await? {
-                return Ok(Some(earlier.name));
+                return Ok(Some(earlier.name.clone()));
             }
         }
-        Ok(None)
+        // The versions of an earlier name may have expired. Its list then reports the gap.
+        let rules = self.rules(context.freshness, context.deadline).await?.value;
+        let now = self.base.now();
+        let has_gap = |name: &String| {
+            let retention = Retention::stored(&rules);
+            if is_exact {
+                return moment < retention.history_start(name, now);
+            }
+            let starts = retention.history_starts(name, now);
+            starts.iter().any(|(start, _)| moment < *start)
+        };
+        Ok(names.into_iter().map(|earlier| earlier.name).find(has_gap))
     }
 
     /// Returns true if a file, or any file in the first pages of a folder, existed at a moment.

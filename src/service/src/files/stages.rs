@@ -126,7 +126,7 @@ impl Files {
         let item = |(id, listed): (FileId, ListedRow)| {
             let (name, token) = id.parts();
             // The policy of the name under which it is stored decides about its end.
-            let stored = FileId::from(listed.earlier_id.as_deref().unwrap_or(name)).staged(stage, token);
+            let stored = listed.stored_id(&id);
             StagedFile {
                 token: token.to_owned(),
                 deleted_at: id.deleted_at(),
@@ -152,23 +152,30 @@ impl Files {
         Ok(At { index, value })
     }
 
-    /// Returns a page of the versions that have content, under their internal ids.
+    /// Returns a page of the versions that have content, under their internal ids. Each comes with the id under
+    /// which it is stored, which differs after a rename.
     pub(crate) async fn list_kept_versions(
         &self,
         FileListQuery { prefix, page, .. }: FileListQuery,
         context: RequestContext,
-    ) -> Result<At<ListPage<FileSummary>>, ServiceError> {
+    ) -> Result<At<ListPage<(FileSummary, FileId)>>, ServiceError> {
         let limits = self.base.limits.for_files();
         let limit = validate::page_size(&limits, page.limit)?;
         let prefix = validate::plain_text("prefix", prefix, limits.max_id_length)?;
         let after: Option<(FileId, String)> = decode_token_pair(&limits, &page.token)?;
         let after = after.map(|(file, token)| file.staged(Stage::Deleted, &token));
-        let At { index, value: page } = self
-            .visible_files((Stage::Deleted, &prefix), after, limit, &context)
-            .await?;
-        let kept = page.items.into_iter().filter(|(_, file)| !file.chunks.is_empty());
+        let At { index, value: page } =
+            Box::pin(self.versions_below(&prefix, after, limit, &context)).await?;
+        let kept = page
+            .items
+            .into_iter()
+            .filter(|(_, listed)| !listed.row.chunks.is_empty());
+        let item = |(id, listed): (FileId, ListedRow)| {
+            let stored = listed.stored_id(&id);
+            (FileSummary { id, file: listed.row }, stored)
+        };
         let value = ListPage {
-            items: kept.map(|(id, file)| FileSummary { id, file }).collect(),
+            items: kept.map(item).collect(),
             next_page_token: page.next.map(|id| encode_token_pair(id.parts().0, id.parts().1)),
         };
         Ok(At { index, value })

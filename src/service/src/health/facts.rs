@@ -36,6 +36,7 @@ impl Health {
         let is_only_replica = status.engine != "postgres" && status.members.len() <= 1;
         diagnose(&Facts {
             now: self.base.now(),
+            is_ahead_of_clock: self.base.clock_lead().is_some(),
             settings: self.base.settings().health(),
             nodes,
             cluster,

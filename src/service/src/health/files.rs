@@ -58,14 +58,24 @@ impl Health {
         let page = if of_versions {
             self.files.list_kept_versions(query, context).await?
         } else {
-            self.files.list_files(query, context).await?
+            let At { index, value: page } = self.files.list_files(query, context).await?;
+            let with_id = |file: FileSummary| {
+                let stored = file.id.clone();
+                (file, stored)
+            };
+            let value = ListPage {
+                items: page.items.into_iter().map(with_id).collect(),
+                next_page_token: page.next_page_token,
+            };
+            At { index, value }
         };
         self.check_page(page, is_first, deadline).await
     }
 
+    /// Each file comes with the id under which it is stored.
     async fn check_page(
         &self,
-        At { index, value: page }: At<ListPage<FileSummary>>,
+        At { index, value: page }: At<ListPage<(FileSummary, FileId)>>,
         is_first: bool,
         deadline: Option<Instant>,
     ) -> Result<At<ListPage<FileHealth>>, ServiceError> {
@@ -76,7 +86,7 @@ impl Health {
             self.placement.cached_node_map(deadline).await?
         };
         let (ids, factor) = (
-            page.items.iter().map(|item| item.id.clone()),
+            page.items.iter().map(|(_, stored)| stored.clone()),
             self.base.settings().replication_factor as usize,
         );
         let sifting = self
@@ -91,10 +101,11 @@ impl Health {
         // The engine counts the copies on those nodes.
         let has_old_nodes = self.base.settings().is_secure && !nodes_without_tickets(&node_map).is_empty();
         let mut settled = Vec::new();
+        let mut loaded: Vec<(FileId, FileId)> = Vec::new();
         let (mut reads, mut chunks, mut next_page_token) = (ReadSet::default(), 0, page.next_page_token);
-        for item in page.items {
+        for (item, stored) in page.items {
             if chunks >= CHUNKS_PER_PAGE {
-                next_page_token = reads.file_chunks.last().map(|(id, _)| token_after(id));
+                next_page_token = loaded.last().map(|(id, _)| token_after(id));
                 break;
             }
             if are_settled.next() == Some(true) && !has_old_nodes {
@@ -102,7 +113,8 @@ impl Health {
                 continue;
             }
             chunks += item.file.chunks.len();
-            reads.file_chunks.push((item.id, usize::MAX));
+            reads.file_chunks.push((stored.clone(), usize::MAX));
+            loaded.push((item.id, stored));
         }
         reads.cluster = true;
         let At { index, value: view } = self
@@ -110,10 +122,13 @@ impl Health {
             .view("the files' chunks", reads, local_at(index), deadline)
             .await?;
         let (mut items, is_restoring) = (Vec::new(), self.base.is_restoring(view.cluster.as_ref()));
-        for (id, file) in &view.files {
+        for (id, stored) in loaded {
+            let Some(file) = view.files.get(&stored) else {
+                continue;
+            };
             let affected = self.affected_chunks(file, &view, &node_map, is_restoring)?;
             items.push(FileHealth {
-                id: id.clone(),
+                id,
                 condition: affected.first().map_or(Condition::Healthy, |(worst, ..)| *worst),
                 chunks: file.chunks.len(),
                 affected: affected.len(),

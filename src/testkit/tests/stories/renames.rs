@@ -207,3 +207,83 @@ fn purge_reaches_the_versions_under_earlier_names_and_spares_other_files() {
         assert_eq!(Vec::from_iter(left.into_iter().map(|(size, _)| size)), [9, 8]);
     });
 }
+
+#[test]
+fn renamed_folder_keeps_its_history_when_it_grows() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        put(&files, "inbox/tax", 1).await;
+        let moment = mark().await;
+        put(&files, "inbox/tax", 2).await;
+        rename(&files, "inbox", "papers").await;
+        for number in 0..130 {
+            put(&files, &format!("papers/scans/{number}"), 0).await;
+        }
+        assert_eq!(content(&files, "papers/", ago(moment)).await, "papers/tax=1");
+
+        let request = Request::get(["fsck"])
+            .query("prefix", "papers/")
+            .query("versions", "true");
+        let checked = scene.world.operator().send(&request, MINUTE).await.unwrap().body;
+        assert_eq!(checked["items"][0]["file_id"], "papers/tax", "{checked}");
+    });
+}
+
+#[test]
+fn restore_to_a_moment_without_a_known_folder_deletes_nothing() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        let policy = json!({"prefix": "tmp/", "keep_deleted": "0s"});
+        scene.post(&["policies"], policy).await;
+        put(&files, "tmp/d/a", 1).await;
+        let moment = mark().await;
+        rename(&files, "tmp/d", "kept").await;
+        put(&files, "new/a", 1).await;
+        let mut options = RestoreOptions::default();
+        options.at = ago(moment);
+        options.delete = true;
+        let error = files.restore("new", &options).await.unwrap_err();
+        assert!(error.to_string().contains("no file or folder"), "{error}");
+        let gap = files.restore("kept", &options).await.unwrap_err();
+        assert_eq!(gap.status().map(u16::from), Some(410), "{gap}");
+        assert_eq!(content(&files, "", None).await, "kept/a=1 new/a=1");
+    });
+}
+
+#[test]
+fn purge_of_a_folder_follows_its_renames_and_names_them() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        for (size, target) in [(1, "ann-1"), (3, "ann-2")] {
+            put(&files, "ann/f", size).await;
+            put(&files, "ann/f", size + 1).await;
+            mark().await;
+            rename(&files, "ann", target).await;
+            mark().await;
+        }
+        let request = json!({"file_id": "ann/", "recursive": true, "dry_run": true});
+        let planned = scene.post(&["deleted-files", "purge"], request).await;
+        assert_eq!(planned["other_names"], json!(["ann-1/", "ann-2/"]));
+
+        let request = json!({"file_id": "ann-2/", "recursive": true});
+        let purged = scene.post(&["deleted-files", "purge"], request).await;
+        assert_eq!(purged["versions"], 2);
+        assert!(versions(&scene, "ann-2/").await.is_empty());
+        assert_eq!(versions(&scene, "ann-1/").await, [(1, "ann/f".to_owned())]);
+    });
+}
+
+#[test]
+fn entry_that_is_removed_later_does_not_decide_what_its_folder_held() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        put(&files, "late/a", 1).await;
+        let entry = json!({"file_id": "late/", "sources": [{"file_id": "late/a"}]});
+        scene.post(&["compositions"], entry).await;
+        files.delete("late/a").await.unwrap();
+        sleep(MINUTE).await;
+        files.delete_folder("late", false).await.unwrap();
+        restore(&files, "late", &RestoreOptions::default()).await;
+        assert!(content(&files, "", None).await.contains("late/a=1"));
+    });
+}

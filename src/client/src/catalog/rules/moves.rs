@@ -51,6 +51,8 @@ pub struct Placement<'p> {
     pub may_replace: bool,
     /// The entry may become public, and a move may protect it less.
     pub allows_weaker_policy: bool,
+    /// The old prefix of the folder whose rename begins with this move. Its other moves must wait for this one.
+    pub renames_folder: Option<&'p str>,
 }
 
 impl Placement<'_> {
@@ -80,6 +82,7 @@ impl Placement<'_> {
             remove_sources: self.moves,
             replaces,
             allow_weaker_policy: self.allows_weaker_policy,
+            renames_folder: self.renames_folder.map(str::to_owned),
             ..ComposeFileRequest::default()
         }
     }
@@ -116,6 +119,7 @@ mod tests {
                 moves: true,
                 may_replace,
                 allows_weaker_policy: false,
+                renames_folder: None,
             };
             let request = placement.request();
             assert_eq!(request.replaces.as_deref(), condition);

@@ -2,6 +2,7 @@
 
 mod attributes;
 mod checks;
+mod folder_rename;
 #[cfg(test)]
 mod tests;
 mod vouchers;
@@ -21,6 +22,7 @@ use crate::row::{Fate, FileChunk, FileKind, FileRow, Metadata, MovedFrom, Proven
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 pub use checks::confirmed_copies;
+pub use folder_rename::FolderRename;
 pub use vouchers::VouchedCopy;
 
 /// Joins the content of files in any stage. A file that the result replaces becomes a deleted version.
@@ -56,6 +58,9 @@ pub struct ComposeFile {
     /// The only source is a version from before the target was renamed, so this is a restore and not a copy.
     #[serde(default, rename = "restores_earlier_name@17")]
     pub restores_earlier_name: bool,
+    /// This move begins the rename of a whole folder.
+    #[serde(default, rename = "begins_rename@17")]
+    pub begins_rename: Option<Box<FolderRename>>,
 }
 
 /// A source of a composition.
@@ -144,6 +149,7 @@ impl ComposeFile {
             keeps_attributes: false,
             vouched: Vec::new(),
             restores_earlier_name: false,
+            begins_rename: None,
         }
     }
 
@@ -252,6 +258,9 @@ impl ComposeFile {
         self.end_sources(id, &mut draft, context);
         if let Some(old) = known {
             draft.release(target, old, context.now);
+        }
+        if let Some(rename) = &self.begins_rename {
+            rename.record(id, &mut draft, context.now);
         }
         draft.finish(Response::FilePromoted { outcome })
     }

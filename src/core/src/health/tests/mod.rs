@@ -39,6 +39,7 @@ struct Scene {
     replicas_differ: bool,
     expiring_certificates: Vec<String>,
     wide_prefixes: Vec<String>,
+    is_ahead_of_clock: bool,
     directory: Directory,
     later_nodes: Vec<NodeId>,
 }
@@ -69,6 +70,7 @@ fn healthy() -> Scene {
         replicas_differ: false,
         expiring_certificates: Vec::new(),
         wide_prefixes: Vec::new(),
+        is_ahead_of_clock: false,
         directory: Directory::default(),
         later_nodes: Vec::new(),
     };
@@ -163,6 +165,7 @@ impl Scene {
             database_problem: self.database_problem,
             replicas_differ: self.replicas_differ,
             wide_prefixes: &self.wide_prefixes,
+            is_ahead_of_clock: self.is_ahead_of_clock,
             expiring_certificates: &self.expiring_certificates,
         })
     }

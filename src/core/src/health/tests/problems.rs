@@ -125,6 +125,10 @@ fn rows_of_the_cluster() -> Vec<Row> {
             ["no_upgrade_backup, 1: The upgrade of the data version waits, because its backup fails"],
         ),
         row(
+            healthy().with(|scene| scene.is_ahead_of_clock = true),
+            ["time_ahead, 1: The time of the cluster is ahead of the coordinator's clock"],
+        ),
+        row(
             healthy().with(|scene| scene.wide_prefixes = vec!["policy ana*".to_owned()]),
             ["wide_prefixes, 1: Prefixes also cover files beside the folder of their name: policy ana*"],
         ),

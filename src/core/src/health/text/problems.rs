@@ -173,6 +173,7 @@ impl ProblemKind {
             Self::NodesOutOfTraffic => "Storage nodes have used up their monthly traffic, and refuse reads",
             Self::NodesInReserve => "Storage nodes keep the rest of their monthly traffic for last copies",
             Self::NodesKeepReturning => "Storage nodes keep returning from long absences",
+            Self::TimeAhead => "The time of the cluster is ahead of the coordinator's clock",
             Self::FilesDegraded => "Chunks of files have too few copies",
             Self::FilesUnconfirmed => "Chunks of files have no confirmed copy",
             Self::ConversionsAwaitTraffic => "The conversion of chunks waits for monthly traffic",
@@ -271,7 +272,8 @@ impl ProblemKind {
             Self::StateRestored => "Newer files may be missing. See `coordinator deletions status`.",
             Self::UnknownChunks => "No known file contains them. See `coordinator deletions status`.",
             Self::NodesFull => {
-                "Add nodes or disks, or delete files and unfinished uploads (`coordinator file list \
+                "Add nodes or disks, purge deleted files and earlier versions (`coordinator file purge`), or \
+                 abort unfinished uploads (`coordinator file list \
                  --uploads`). What failed uploads have sent is freed after `coordinator.gc_grace`."
             }
             Self::UploadsFail => {
@@ -279,7 +281,8 @@ impl ProblemKind {
                  activate ID`."
             }
             Self::SpaceLow => {
-                "Add nodes or disks, or delete files and unfinished uploads (`coordinator file list \
+                "Add nodes or disks, purge deleted files and earlier versions (`coordinator file purge`), or \
+                 abort unfinished uploads (`coordinator file list \
                  --uploads`). What failed uploads have sent is freed after `coordinator.gc_grace`. Each \
                  failure domain needs space; see `coordinator node list`."
             }
@@ -348,6 +351,10 @@ impl ProblemKind {
             Self::FilesDegraded => {
                 "The files can be read. Repair may wait for `coordinator.repair_delay`; `coordinator \
                  repair status` shows the progress."
+            }
+            Self::TimeAhead => {
+                "A clock was or is wrong. Once the replicas have started with the right time, the difference shrinks by \
+                 3 minutes per hour. Until then, `--at` takes only ages, such as 10m."
             }
             Self::FilesUnconfirmed => "Uploads are incomplete, or the nodes do not confirm them.",
             Self::ConversionsAwaitTraffic => {

@@ -83,6 +83,27 @@ export async function remove(selection) {
 }
 
 /**
+ * Returns a function that moves one entry. The first move of each folder records its rename, so the others wait for that one.
+ * @param {string[]} folders
+ */
+function mover(folders) {
+  /** Tells for each folder whether its rename is recorded. @type {Map<string, Promise<boolean>>} */
+  const recorded = new Map();
+  return async (/** @type {{id: string, to: string, allow_weaker_policy: boolean}} */ move) => {
+    const folder = folders.find((prefix) => move.id.startsWith(prefix));
+    if (!folder) return post("move", move);
+    const earlier = recorded.get(folder) ?? Promise.resolve(false);
+    const moved = earlier.then((isRecorded) => post("move", isRecorded ? move : { ...move, renames_folder: folder }));
+    const hasMoved = () => moved.then(() => true).catch(() => false);
+    recorded.set(
+      folder,
+      earlier.then((isRecorded) => isRecorded || hasMoved()),
+    );
+    return moved;
+  };
+}
+
+/**
  * Says what else a move would change: policies, links, and folders that become one.
  * @param {Map<string, string>} newIds of the selection
  * @param {Entry[]} entries
@@ -157,17 +178,20 @@ async function relocate(selection, folder, newIdOf, isRenaming = false) {
     const allow_weaker_policy = warned.some((top) => (isFolder(top) ? id.startsWith(top) : id === top));
     return step ? [{ id, ...step, allow_weaker_policy }] : [];
   });
+  const renamed = moving.map(({ id }) => id).filter(isFolder);
   /** @param {typeof moves} done */
-  const moveBack = (done) =>
-    changeAll(["Putting back", "Put back"], done, ({ id, to }) =>
-      post("move", { id: to, to: id, allow_weaker_policy: true }),
+  const moveBack = (done) => {
+    const putBack = mover(renamed.map(newIdOf));
+    return changeAll(["Putting back", "Put back"], done, ({ id, to }) =>
+      putBack({ id: to, to: id, allow_weaker_policy: true }),
     );
+  };
   // Moving back would not bring back a replaced file, or the entry of a merged folder.
   const isReversible = moves.every(({ to }) => !taken.ids.has(to));
   await changeAll(
     isRenaming ? ["Renaming", "Renamed"] : ["Moving", "Moved"],
     moves,
-    (move) => post("move", move),
+    mover(renamed),
     isReversible ? moveBack : undefined,
   );
   return true;

@@ -46,6 +46,7 @@ const SECTIONS = {
   repair_stopped: "#repair",
   repair_paused: "#repair",
   replicas_differ: "#replicas",
+  time_ahead: "#replicas",
   replica_disk_full: "#replicas",
   no_leader: "#replicas",
   leader_stalled: "#replicas",
@@ -87,7 +88,7 @@ function nearlyFullNodes() {
     {
       level: "warning",
       title: `${counted(full.length, "storage node is", "storage nodes are")} nearly full`,
-      advice: `${names(full.map((node) => node.node_id))}. Add nodes or delete files.`,
+      advice: `${names(full.map((node) => node.node_id))}. Add nodes, or delete and purge files.`,
       link: "#nodes",
     },
   ];
