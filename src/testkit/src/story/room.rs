@@ -95,6 +95,9 @@ impl<W: World> Story<'_, W> {
             .files
             .retain(|id, versions| first_files.get(id) == Some(versions));
         self.clients.abandoned.clear();
+        if self.report.happened.contains(&Kind::Keep) {
+            self.approve().await;
+        }
 
         let limit = self.beat * ROOM_TIMEOUT;
         self.eventually(limit, async |story| story.check_room(fill).await)
