@@ -73,7 +73,12 @@ impl<N: NodeLookup> Planner<'_, N> {
             .any(|shard| shard.data != target.data);
         // A node may have returned with a shard of an earlier layout, which is only surplus.
         if !target.is_coded() || has_other_shards && !has_shards_for(row, &health.available, target) {
-            return self.revert(id, row, health, Purpose::Repair, is_changing);
+            let purpose = if self.network().is_whole_for_sleepers(row, target) {
+                Purpose::Growth
+            } else {
+                Purpose::Repair
+            };
+            return self.revert(id, row, health, purpose, is_changing);
         }
         let has_whole = copies().any(|copy| copy.form.shard().is_none());
         let is_exact = health.counted.len() == health.available.len()

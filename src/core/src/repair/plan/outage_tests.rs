@@ -452,6 +452,19 @@ fn outage_leaves_room_for_uploads_until_chunks_have_no_spare_shard() {
 }
 
 #[test]
+fn holders_that_begin_to_sleep_leave_a_full_network_its_room() {
+    for state in [State::Up, State::Down] {
+        let mut model = Model::new(0, Shape::six_nodes(85));
+        model.nodes[0].state = state;
+        model.nodes[1].may_sleep = true;
+        model.nodes[2].may_sleep = true;
+        let before = model.standings();
+        model.settle();
+        assert!(model.standings() == before, "{state:?}: {}", model.story());
+    }
+}
+
+#[test]
 fn chunk_that_cannot_gain_strength_takes_no_space_and_says_why() {
     let mut model = Model::new(0, Shape::six_nodes(85));
     // Two whole copies would fit, but they add nothing to five shards.

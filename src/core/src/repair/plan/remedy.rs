@@ -96,7 +96,7 @@ impl<N: NodeLookup> Network<'_, N> {
             purpose,
         };
         let growth = |is_urgent: bool| {
-            if !target.is_coded() {
+            if !target.is_coded() && !self.is_whole_for_sleepers(row, target) {
                 purpose_of(health.reason)
             } else if is_urgent {
                 Purpose::UrgentGrowth
@@ -147,6 +147,13 @@ impl<N: NodeLookup> Network<'_, N> {
             copies: missing,
             percent: purpose.limit_permille() / 10,
         })
+    }
+
+    /// Returns true if the policies ask for shards, and the `target` has none because holders may sleep. That can end, so the way back
+    /// needs its room.
+    pub(super) fn is_whole_for_sleepers(&self, row: &ChunkRow, target: Layout) -> bool {
+        let may_sleep = |copy: &ChunkCopy| self.topology.may_sleep(&copy.node);
+        !target.is_coded() && row.data_shards() > 1 && row.replicas.iter().any(may_sleep)
     }
 
     /// Returns true if the nodes suffice for the shards of `target`, but one failure domain would get too many.
