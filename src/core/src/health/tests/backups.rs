@@ -52,8 +52,10 @@ fn only_backups_on_active_nodes_or_outside_the_replicas_count() {
             None,
         ),
         (
-            on().node(holder("a", 60, 60))
-                .with(|scene| scene.backups.are_nodes_beside_replica = true),
+            on().node(holder("a", 60, 60)).with(|scene| {
+                scene.backups.are_nodes_beside_replica = true;
+                scene.backups.are_copied_elsewhere = false;
+            }),
             "1 min old, on a",
             Some("no_surviving_backup"),
         ),
