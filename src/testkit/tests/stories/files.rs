@@ -355,12 +355,12 @@ fn parts_of_an_interrupted_stream_are_aborted_together() {
 fn restore_asks_before_it_deletes_most_of_a_folder() {
     in_virtual_time(async {
         let scene = Scene::of(3, 3, false).await;
-        let (files, moment, mut options) = (
-            scene.world.files().with_confirmation(|_, _, _| false),
-            mark().await,
-            RestoreOptions::default(),
-        );
+        let files = scene.world.files().with_confirmation(|_, _, _| false);
+        put(&files, "d/old", 1).await;
+        let moment = mark().await;
         put(&files, "d/a", 1).await;
+        put(&files, "d/b", 1).await;
+        let mut options = RestoreOptions::default();
         (options.at, options.delete) = (ago(moment), true);
         assert!(matches!(
             files.restore("d", &options).await,
