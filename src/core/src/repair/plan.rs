@@ -170,7 +170,6 @@ impl Piece {
     /// the node could never split a whole copy again.
     fn room(self, row: &ChunkRow, purpose: Purpose) -> ByteSize {
         match (self, purpose) {
-            (Self::Shard(data), Purpose::LastShard) => Shard::file_size(data, row.size),
             (Self::Shard(data), _) => Shard::room(data, row.size),
             (Self::Whole, Purpose::Repair) if row.data_shards() > 1 => {
                 row.size.plus(Shard::file_size(row.data_shards(), row.size))
