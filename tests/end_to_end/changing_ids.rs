@@ -198,7 +198,8 @@ async fn files_of_a_bbolt_database_are_found_after_their_node_restarts() {
     );
     fs::write(&old, &original).unwrap();
     let imported = import().await;
-    assert_eq!((imported.code, imported.stderr.as_str()), (Some(0), ""));
+    let note = "coordinator: left out chunks without a file: 1; their copies stay on the nodes\n";
+    assert_eq!((imported.code, imported.stderr.as_str()), (Some(0), note));
     assert!(fs::read(&old).unwrap() == original);
 
     let coordinator = TestNode::start_at(&data).await;

@@ -243,6 +243,8 @@ async fn recovery_at_a_new_address_holds_deletions_and_readmits_a_later_node() {
                 .all(|kind| problem(status, kind).is_none())
     })
     .await;
+    // The recovered state keeps its retention until the operator accepts the shorter one.
+    site.shell.ask("coordinator cluster apply-settings --force").await;
     // Each round of backups outlasts the grace period, and several rounds of repair.
     for _ in 0..3 {
         site.until_backed_up(&stores[..2]).await;
