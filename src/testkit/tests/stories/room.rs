@@ -60,3 +60,10 @@ fn seeds_draw_full_networks_with_all_kinds_of_limits() {
     };
     assert!(fills.iter().filter(has_everything).count() >= 3, "{fills:?}");
 }
+
+/// In this story, urgent repair sends shards to a nearly full node that has whole copies to split.
+#[test]
+fn urgent_repair_leaves_a_node_room_to_split_its_whole_copies() {
+    let report = play(&Plan::of_seed(269, &Kind::all(), EVENTS), None);
+    assert_eq!(report.finding, None, "{:#?}", report.log);
+}
