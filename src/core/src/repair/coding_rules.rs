@@ -146,11 +146,23 @@ impl CodingRules {
     pub fn target(&self, id: &ChunkId, row: &ChunkRow, topology: &Topology, policy: &RepairPolicy) -> Layout {
         let whole = Layout::new(row.wanted(policy.wanted), 1);
         let steady = row.strength(|copy| copy.state.counts() && !topology.may_sleep(&copy.node));
-        let has_sleeper = row.replicas.iter().any(|copy| topology.may_sleep(&copy.node));
-        if has_sleeper && steady < steady_copies(whole.strength) {
-            return whole;
+        let layout = self.layout_of(id, row, policy.wanted).unwrap_or(whole);
+        let on_sleepers = || row.replicas.iter().filter(|copy| topology.may_sleep(&copy.node));
+        if on_sleepers().next().is_none() || steady >= steady_copies(whole.strength) {
+            return layout;
         }
-        self.layout_of(id, row, policy.wanted).unwrap_or(whole)
+        // A further shard can take the place of a sleeper's whole copy, and needs far less room than the way back to whole copies.
+        let has_steady_nodes = || {
+            let nodes = topology.nodes_with_space();
+            let steady_nodes = nodes.filter(|(id, _)| !topology.may_sleep(id));
+            steady_nodes.take(layout.nodes()).count() == layout.nodes()
+        };
+        let are_whole = on_sleepers().all(|copy| copy.form.shard().is_none());
+        if row.has_shards() && are_whole && has_steady_nodes() {
+            layout
+        } else {
+            whole
+        }
     }
 
     /// Returns the obstacle if a chunk is to be converted, and a holder is away on its owner's terms. `health` still counts such a node.

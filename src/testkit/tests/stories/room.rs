@@ -61,6 +61,13 @@ fn seeds_draw_full_networks_with_all_kinds_of_limits() {
     assert!(fills.iter().filter(has_everything).count() >= 3, "{fills:?}");
 }
 
+/// In this story, a chunk is left with a shard too few, and a whole copy on a node that may sleep.
+#[test]
+fn shard_takes_the_place_of_a_whole_copy_on_a_sleeper() {
+    let report = play(&Plan::of_seed(169, &Kind::all(), EVENTS), None);
+    assert_eq!(report.finding, None, "{:#?}", report.log);
+}
+
 /// In this story, urgent repair sends shards to a nearly full node that has whole copies to split.
 #[test]
 fn urgent_repair_leaves_a_node_room_to_split_its_whole_copies() {
