@@ -74,7 +74,7 @@ def test_public_addresses_are_refused_unless_they_are_trusted(internet):
 def test_own_subnet_counts_as_private(internet):
     home = Home(internet, "home", ipv6=True)
     server, neighbour = Host(home, "server"), Host(home, "neighbour")
-    start_coordinator(server, FAST)
+    start_coordinator(server, FAST | {"AUTH_MODE": "off"})
     assert neighbour.request("GET", f"http://[{server.ipv6}]:8090/api/v1/files")[0] == 200
 
 
