@@ -401,12 +401,29 @@ impl Disks {
 
     /// Deletes all copies of a chunk that count. Returns false if there is none.
     pub(crate) fn delete(&self, id: impl Into<CopyName>) -> Result<bool, DiskError> {
-        let id = id.into();
+        Ok(!self.delete_on_each_disk(id.into())?.is_empty())
+    }
+
+    /// Like [`Self::delete`], and a power cut does not bring the file back.
+    pub(crate) fn delete_durably(&self, id: CopyName) -> Result<bool, DiskError> {
+        let changed = self.delete_on_each_disk(id)?;
+        for directory in &changed {
+            directory.sync_name(id, &SharedSync::default())?;
+        }
+        Ok(!changed.is_empty())
+    }
+
+    /// Returns the directories that had the file.
+    fn delete_on_each_disk(&self, id: CopyName) -> Result<Vec<&Arc<Directory>>, DiskError> {
         let check_time = self.guard();
-        self.current().try_fold(false, |any, directory| {
+        let mut changed = Vec::new();
+        for directory in self.current() {
             check_time()?;
-            Ok(directory.delete(id)? || any)
-        })
+            if directory.delete(id)? {
+                changed.push(directory);
+            }
+        }
+        Ok(changed)
     }
 
     /// Stores a deleted chunk again, from its open file.

@@ -375,7 +375,13 @@ impl Node {
                 // An open file keeps its content. One that cannot be opened is no good copy.
                 let file = disks.read(name).ok().flatten();
                 check_time()?;
-                if disks.delete(name)? {
+                // Other conversions take the space that a cut frees, so the whole copy must not return.
+                let was_here = if kept.is_some() {
+                    disks.delete_durably(name)?
+                } else {
+                    disks.delete(name)?
+                };
+                if was_here {
                     deleted.extend(file.map(|file| (name, file)));
                 }
             }

@@ -68,6 +68,13 @@ fn shard_takes_the_place_of_a_whole_copy_on_a_sleeper() {
     assert_eq!(report.finding, None, "{:#?}", report.log);
 }
 
+/// In this story, a nearly full node loses power after its whole copies were cut.
+#[test]
+fn power_cut_brings_no_whole_copy_back_to_a_full_node() {
+    let report = play(&Plan::of_seed(517, &Kind::all(), EVENTS), None);
+    assert_eq!(report.finding, None, "{:#?}", report.log);
+}
+
 /// In this story, urgent repair sends shards to a nearly full node that has whole copies to split.
 #[test]
 fn urgent_repair_leaves_a_node_room_to_split_its_whole_copies() {
