@@ -43,6 +43,8 @@ impl<W: World> Story<'_, W> {
         if fill.data_shards > 1 {
             self.report.happened.insert(Kind::ChangeCoding);
             self.await_conversion().await?;
+        } else {
+            self.await_extra_copies(fill).await?;
         }
 
         let used = self.world.used_bytes();
@@ -61,6 +63,17 @@ impl<W: World> Story<'_, W> {
     async fn set_first_policy(&mut self, fill: &Fill) {
         let policy = json!({"prefix": "f*", "copies": self.plan.factor, "data_shards": fill.data_shards, "keep_deleted": "", "quota": 0});
         self.order(&["policies"], policy).await;
+    }
+
+    /// Waits for the copies that chunks on sleepers need besides. A network with too few other nodes never gets all of them.
+    async fn await_extra_copies(&mut self, fill: &Fill) -> Result<(), Finding> {
+        let deadline = Instant::now() + self.beat * MONTH;
+        while self.world.used_bytes().iter().sum::<u64>() < self.all_bytes_needed(fill)
+            && Instant::now() < deadline
+        {
+            self.wait(3).await?;
+        }
+        Ok(())
     }
 
     /// Waits until all chunks are coded. Uploads must work in the meantime.
@@ -141,12 +154,9 @@ impl<W: World> Story<'_, W> {
 
         let nodes = self.world.truth();
         let chunks: BTreeSet<_> = self.ledger.needed().collect();
-        let needed: usize = chunks
-            .iter()
-            .map(|chunk| self.bytes_needed(fill, &nodes, chunk))
-            .sum();
+        let needed = self.all_bytes_needed(fill);
         let used = self.world.used_bytes();
-        if used.iter().sum::<u64>() > needed as u64 {
+        if used.iter().sum::<u64>() > needed {
             let is_wasteful =
                 |chunk: &&&String| bytes_held(&nodes, chunk) > self.bytes_needed(fill, &nodes, chunk);
             let example = chunks.iter().find(is_wasteful).map_or_else(
@@ -166,6 +176,13 @@ impl<W: World> Story<'_, W> {
             return Property::Roomy.fails("an upload no longer fits", details);
         }
         Ok(())
+    }
+
+    fn all_bytes_needed(&self, fill: &Fill) -> u64 {
+        let nodes = self.world.truth();
+        let chunks: BTreeSet<_> = self.ledger.needed().collect();
+        let sizes = chunks.iter().map(|chunk| self.bytes_needed(fill, &nodes, chunk));
+        sizes.sum::<usize>() as u64
     }
 
     /// Returns the bytes that a chunk may take on all disks together, by the figures of the manual.
