@@ -34,6 +34,10 @@ impl Topology {
                 Some(_) => {}
             }
         }
+        // Further shards on a node keep the chunk readable, but it cannot lose any node then.
+        let least = usize::from(
+            row.strength(|copy| nodes.contains(&copy.node) && self.leaf_of(&copy.node).is_some()) > 0,
+        );
         whole.sort_unstable();
         shards.sort_unstable_by_key(|(shard, leaf)| (shard.data, *leaf));
         Spread(std::array::from_fn(|level| {
@@ -51,7 +55,7 @@ impl Topology {
             };
             let sets = shards.chunk_by(|one, other| one.0.data == other.0.data);
             let domains = self.by_domain(&whole, level).count() + sets.map(of_set).max().unwrap_or_default();
-            u8::try_from(domains).unwrap_or(u8::MAX)
+            u8::try_from(domains.max(least)).unwrap_or(u8::MAX)
         }))
     }
 
