@@ -73,10 +73,11 @@ impl<N: NodeLookup> Planner<'_, N> {
             .any(|shard| shard.data != target.data);
         // A node may have returned with a shard of an earlier layout, which is only surplus.
         if !target.is_coded() || has_other_shards && !has_shards_for(row, &health.available, target) {
-            let purpose = if self.network().is_whole_for_sleepers(row, target) {
-                Purpose::Growth
-            } else {
+            // Whole copies that stay must leave room for uploads. Those on the way to other shards free their space again.
+            let purpose = if target.is_coded() {
                 Purpose::Repair
+            } else {
+                Purpose::Growth
             };
             return self.revert(id, row, health, purpose, is_changing);
         }

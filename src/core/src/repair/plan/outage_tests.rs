@@ -465,6 +465,38 @@ fn holders_that_begin_to_sleep_leave_a_full_network_its_room() {
 }
 
 #[test]
+fn turning_coding_off_leaves_room_for_uploads() {
+    let mut model = Model::new(0, Shape::six_nodes(70));
+    for (_, row) in &mut model.chunks {
+        row.codings.clear();
+    }
+    model.settle();
+    assert!(
+        model.chunks.iter().any(|(_, row)| !row.has_shards()),
+        "{}",
+        model.story()
+    );
+    assert!(
+        model.percents().iter().all(|percent| *percent <= 80),
+        "{}",
+        model.story()
+    );
+}
+
+#[test]
+fn chunk_that_needs_a_further_shard_of_a_node_counts_as_readable() {
+    let model = Model::new(0, Shape::six_nodes(50));
+    let topology = model.node_map().topology;
+    let mut row = model.chunks[0].1.clone();
+    let rescued = row.replicas[5].form.shard().unwrap();
+    row.replicas.truncate(3);
+    let nodes = Vec::from_iter(row.replicas.iter().map(|copy| copy.node.clone()));
+    assert_eq!(topology.spread_of_copies(&row, &nodes).nodes(), 0);
+    row.replicas[0].further = row.replicas[0].further.with(rescued);
+    assert_eq!(topology.spread_of_copies(&row, &nodes).nodes(), 1);
+}
+
+#[test]
 fn chunk_that_cannot_gain_strength_takes_no_space_and_says_why() {
     let mut model = Model::new(0, Shape::six_nodes(85));
     // Two whole copies would fit, but they add nothing to five shards.

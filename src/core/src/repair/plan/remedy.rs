@@ -151,7 +151,7 @@ impl<N: NodeLookup> Network<'_, N> {
 
     /// Returns true if the policies ask for shards, and the `target` has none because holders may sleep. That can end, so the way back
     /// needs its room.
-    pub(super) fn is_whole_for_sleepers(&self, row: &ChunkRow, target: Layout) -> bool {
+    fn is_whole_for_sleepers(&self, row: &ChunkRow, target: Layout) -> bool {
         let may_sleep = |copy: &ChunkCopy| self.topology.may_sleep(&copy.node);
         !target.is_coded() && row.data_shards() > 1 && row.replicas.iter().any(may_sleep)
     }

@@ -50,7 +50,7 @@ impl Files {
         let nodes = self.placement.cached_node_map(None).await?;
         let usable = nodes.candidates.iter().filter(|node| node.unfit.is_none());
         let free = usable.fold(ByteSize::ZERO, |sum, node| {
-            sum.plus(node.usable_space(Purpose::Repair))
+            sum.plus(node.usable_space(Purpose::Growth))
         });
         Ok((free < needed)
             .then(|| format!("The nodes have room for only {free}, so the conversion would not finish.")))
