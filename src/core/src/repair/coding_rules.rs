@@ -63,7 +63,7 @@ pub enum CodingObstacle {
     #[error("node {0} has no room for a shard beside its copy; add space, or delete files")]
     FullHolder(NodeId),
     /// Each shard needs its own node.
-    #[error("{layout} needs {} nodes that are in service, have space and traffic, never sleep and can hold shards, but there are {found}", layout.nodes())]
+    #[error("{layout} needs {} nodes that are in service, have space, never sleep and can hold shards, but there are {found}", layout.nodes())]
     TooFewNodes {
         /// What the policies ask for.
         layout: Layout,
