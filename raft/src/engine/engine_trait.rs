@@ -419,7 +419,7 @@ impl<R: AsyncRuntime> Engine for RaftEngine<R> {
         self.cluster_time()
     }
 
-    fn system_time(&self) -> Option<std::time::SystemTime> {
-        Some(std::time::SystemTime::now())
+    fn follows_system_clock(&self) -> bool {
+        true
     }
 }

@@ -592,8 +592,8 @@ pub trait Engine: Send + Sync + 'static {
     /// Returns the engine's clock: the timestamp that a command would get now.
     fn now(&self) -> Timestamp;
 
-    /// Returns the time of this machine's clock; `None` if the engine's time is simulated.
-    fn system_time(&self) -> Option<std::time::SystemTime> {
-        None
+    /// Returns true if the engine's time should follow this machine's clock, and false if it is simulated.
+    fn follows_system_clock(&self) -> bool {
+        false
     }
 }

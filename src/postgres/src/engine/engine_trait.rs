@@ -314,7 +314,7 @@ impl Engine for PostgresEngine {
         self.shared.now()
     }
 
-    fn system_time(&self) -> Option<std::time::SystemTime> {
-        Some(std::time::SystemTime::now())
+    fn follows_system_clock(&self) -> bool {
+        true
     }
 }

@@ -98,7 +98,10 @@ impl Base {
     /// Returns the time by which the cluster is ahead of this machine's clock, if that is enough to mislead a user.
     pub(crate) fn clock_lead(&self) -> Option<Millis> {
         const TOLERANCE: Millis = Millis::from_seconds(60);
-        let system = self.engine.system_time()?.duration_since(std::time::UNIX_EPOCH);
+        if !self.engine.follows_system_clock() {
+            return None;
+        }
+        let system = std::time::UNIX_EPOCH.elapsed();
         let system = Timestamp::EPOCH.plus(system.unwrap_or_default().into());
         Some(self.now().since(system)).filter(|lead| *lead > TOLERANCE)
     }
