@@ -4,7 +4,7 @@
 //! The run time can grow exponentially with the number of concurrent operations, so histories are short
 //! ([`MAX_OPERATIONS`]) and the number of steps is limited. A search that reaches the limit counts as a failure.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -153,11 +153,21 @@ struct Search<'a> {
     operations: Vec<&'a Operation>,
     /// Time by which each operation must have taken effect; [`Duration::MAX`] if it may never do so.
     ends: Vec<Duration>,
+    /// Values whose write was acknowledged. A further attempt of it may arrive at any time, but only restores a deleted file.
+    acknowledged: BTreeSet<Value>,
 }
 
 impl<'a> Search<'a> {
     fn new(operations: Vec<&'a Operation>, seen: &BTreeMap<Value, Duration>) -> Self {
+        let acknowledged: BTreeSet<_> = operations
+            .iter()
+            .filter_map(|operation| match operation.effect {
+                Effect::Wrote(value) => Some(value),
+                _ => None,
+            })
+            .collect();
         let end = |operation: &&Operation| match operation.effect {
+            Effect::MayHaveWritten(value) if acknowledged.contains(&value) => Duration::MAX,
             // The write took effect before the first read that saw it completed.
             Effect::MayHaveWritten(value) => seen.get(&value).copied().unwrap_or(Duration::MAX),
             Effect::MayHaveDeleted => Duration::MAX,
@@ -168,7 +178,11 @@ impl<'a> Search<'a> {
             | Effect::ReadLocal(_) => operation.returned,
         };
         let ends = operations.iter().map(end).collect();
-        Self { operations, ends }
+        Self {
+            operations,
+            ends,
+            acknowledged,
+        }
     }
 
     fn run(&self) -> SearchResult {
@@ -204,6 +218,11 @@ impl<'a> Search<'a> {
         let mut successors = Vec::with_capacity(candidates.len());
         for &number in candidates {
             let effect = self.operations[number].effect;
+            let is_repeated =
+                matches!(effect, Effect::MayHaveWritten(value) if self.acknowledged.contains(&value));
+            if is_repeated && state.state.is_some() {
+                continue;
+            }
             if let Some(next) = state.with(number, effect) {
                 // An operation that changes nothing cannot block others: if any order exists, one exists with this
                 // operation next.

@@ -185,6 +185,20 @@ fn retried_write_applies_once_at_or_before_its_index() {
 }
 
 #[test]
+fn delayed_attempt_of_an_acknowledged_write_applies_only_after_a_deletion() {
+    let mut history = vec![
+        lost(0, Effect::MayHaveWritten(ONE)),
+        during(0, 2, wrote(ONE), Position::UpTo(1)),
+        at(2, 3, 4, read(ONE)),
+        at(3, 5, 6, wrote(TWO)),
+        at(9, 8, 9, read(ONE)),
+    ];
+    assert!(find_order(&history).is_err());
+    history.push(lost(0, Effect::MayHaveDeleted));
+    assert!(find_order(&history).is_ok());
+}
+
+#[test]
 fn retried_write_may_apply_again_after_a_deletion() {
     assert_accepted(&[
         lost(0, Effect::MayHaveWritten(ONE)),
