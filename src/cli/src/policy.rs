@@ -318,12 +318,7 @@ fn render_conversion(effect: &PolicyEffect, notes: &[String], bound: &str) -> St
 }
 
 fn render_all(list: ListPoliciesResponse) -> String {
-    let shows_no_history = list.items.iter().map(|policy| policy.history_bytes).max() == Some(0);
     let table = render_list(list.items);
-    // The shared budget is missing until the counting begins.
-    if shows_no_history && list.shared_history_bytes == 0 && list.shared_history_budget == 0 {
-        return format!("{table}\nHistory may not be counted yet: that begins with data version 17.\n");
-    }
     if list.shared_history_bytes == 0 {
         return table;
     }
@@ -393,21 +388,4 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
         ]
     };
     table::rows(&header, policies.into_iter().map(row))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{FilePolicy, ListPoliciesResponse, render_all};
-
-    #[test]
-    fn list_says_when_history_is_not_counted() {
-        for (shared_history_budget, has_note) in [(0, true), (100, false)] {
-            let text = render_all(ListPoliciesResponse {
-                items: vec![FilePolicy::default()],
-                shared_history_bytes: 0,
-                shared_history_budget,
-            });
-            assert_eq!(text.contains("not be counted yet"), has_note, "{text}");
-        }
-    }
 }
