@@ -2578,6 +2578,7 @@ pub struct NewUpload {
     pub nonce: ::prost::alloc::string::String,
     /// Store plain content even in a folder whose files are all encrypted.
     #[prost(bool, tag = "12")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]
     pub allow_unencrypted: bool,
 }
