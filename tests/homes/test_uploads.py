@@ -53,13 +53,13 @@ def test_small_files_cross_a_slow_uplink_once(internet, cluster):
     ana = User(cluster, at_home(internet, "ana"))
     line = ana.host.site.line
     line.up_mbits = 8
-    notes = random_files(count=400, size=50_000)
+    notes = random_files(count=800, size=50_000)
     before = line.sent_bytes
     ana.put("notes", notes, "--durability=3")
-    ratio = (line.sent_bytes - before) / (20 * MB)
+    ratio = (line.sent_bytes - before) / (40 * MB)
     print(f"{ratio:.2f} bytes for each stored byte")
     # The first files go directly until the queue shows. Without forwarding, it is 3.2.
-    assert ratio < 1.7
+    assert ratio < 1.3
     ana.assert_reads("notes", notes)
 
 
@@ -68,16 +68,16 @@ def test_unchanged_mirror_downloads_little(internet, cluster):
     ana = User(cluster, Server(internet, "ana"))
     folder = Path(ana.host.directory, "notes")
     folder.mkdir()
-    for name, content in random_files(count=1_000, size=100).items():
+    for name, content in random_files(count=5_000, size=100).items():
         (folder / name).write_bytes(content)
     ana.run("file", "put", folder, "--durability=3")
     line = ana.host.site.line
     before = line.received_bytes
     ana.run("file", "put", folder, "--delete")
-    per_file = (line.received_bytes - before) / 1_000
+    per_file = (line.received_bytes - before) / 5_000
     print(f"{per_file:.0f} bytes for each file")
     # Without compression, it is more than 800.
-    assert per_file < 150
+    assert per_file < 100
 
 
 def test_nodes_with_slower_uplinks_forward_little(internet, cluster):

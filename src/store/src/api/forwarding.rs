@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::extract::State;
+use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -76,7 +77,10 @@ pub(super) fn forward(state: &ApiState, id: ChunkId, request: &HeaderMap) -> Opt
     offer(&state.node)?;
     let mut targets: BTreeSet<_> = listed_nodes(header.to_str().ok()?).take(MAX_TARGETS).collect();
     targets.remove(&state.node.id());
-    let room = state.room_for_forwarding(targets.len() as u32)?;
+    let size = request.get(CONTENT_LENGTH);
+    let size = size.and_then(|size| size.to_str().ok()?.parse::<usize>().ok());
+    let is_small = size.is_some_and(|size| size < PART);
+    let room = state.room_for_forwarding(targets.len() as u32, is_small)?;
     let state = state.clone();
     let forwarding = async move {
         let _room = room;

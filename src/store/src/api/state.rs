@@ -26,6 +26,9 @@ const BATCHED_CHUNKS: usize = 512;
 /// Copies that are forwarded at the same time. Each needs two descriptors, and the buffers of a connection.
 const FORWARDED_COPIES: usize = 32;
 
+/// Further copies of small chunks, which need little memory. A client has up to 128 such chunks in transit.
+const SMALL_FORWARDED_COPIES: usize = 96;
+
 /// Size of a small part in bytes.
 pub(super) const SMALL_PART: usize = 16 << 10;
 
@@ -38,6 +41,7 @@ pub(super) struct ApiState {
     fast_transfers: Arc<Semaphore>,
     batched: Arc<Semaphore>,
     forwarded: Arc<Semaphore>,
+    small_forwarded: Arc<Semaphore>,
     /// Bytes that the running uploads of each chunk have received together.
     uploads: Arc<Mutex<HashMap<ChunkId, Arc<AtomicU64>>>>,
 }
@@ -66,6 +70,9 @@ impl ApiState {
             uploads: Arc::default(),
             batched: Arc::new(Semaphore::new(BATCHED_CHUNKS.min(descriptor_limit() / 16))),
             forwarded: Arc::new(Semaphore::new(FORWARDED_COPIES.min(descriptor_limit() / 64))),
+            small_forwarded: Arc::new(Semaphore::new(
+                SMALL_FORWARDED_COPIES.min(descriptor_limit() / 128),
+            )),
         }
     }
 
@@ -87,8 +94,10 @@ impl ApiState {
     }
 
     /// Returns `None` while the node forwards too many copies.
-    pub(super) fn room_for_forwarding(&self, copies: u32) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.forwarded).try_acquire_many_owned(copies).ok()
+    pub(super) fn room_for_forwarding(&self, copies: u32, is_small: bool) -> Option<OwnedSemaphorePermit> {
+        let take = |room: &Arc<Semaphore>| Arc::clone(room).try_acquire_many_owned(copies).ok();
+        let small_room = is_small.then(|| take(&self.small_forwarded)).flatten();
+        small_room.or_else(|| take(&self.forwarded))
     }
 
     /// Rejects a request for another node.

@@ -91,7 +91,12 @@ impl<'r> Round<'r> {
         }
         // Probes by all the small chunks in transit would cost as much as their copies.
         let _probing = if chunk.size < LARGE_CHUNK && uplink.mode == Forwarding::Auto {
-            Some(uplink.probing.try_lock().ok()?)
+            let Ok(probing) = uplink.probing.try_lock() else {
+                // Direct copies would fill the line, and delay the very probe that makes them needless.
+                drop(uplink.probing.lock().await);
+                return self.known_route(&mut nodes);
+            };
+            Some(probing)
         } else {
             None
         };

@@ -14,6 +14,12 @@ const QUEUED: Duration = Duration::from_millis(300);
 /// Forwarding may end the queue, so a queue counts for this long.
 const REMEMBER_FOR: Duration = Duration::from_secs(30);
 
+/// Uploads come in bursts, so a shorter gap between them does not end a queue.
+const MAX_GAP: Duration = Duration::from_secs(1);
+
+/// Without forwarding, the line would carry about this many times the bytes.
+const USUAL_COPIES: f64 = 3.0;
+
 /// The small uploads to remote nodes.
 #[derive(Debug, Default)]
 pub(super) struct Crowd {
@@ -22,6 +28,9 @@ pub(super) struct Crowd {
     pub(super) total_bytes: u64,
     sample: Option<Sample>,
     queued_at: Option<Instant>,
+    /// The rate of the last sample that had a queue.
+    queued_rate: f64,
+    last_ended_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -47,18 +56,20 @@ impl Sample {
 impl Crowd {
     /// Returns true if a further upload would probably wait for others.
     pub(super) fn is_queued(&self) -> bool {
-        self.running > 0 && self.queued_at.is_some_and(|at| at.elapsed() < REMEMBER_FOR)
+        let is_busy = self.running > 0 || self.last_ended_at.is_some_and(|at| at.elapsed() < MAX_GAP);
+        is_busy && self.queued_at.is_some_and(|at| at.elapsed() < REMEMBER_FOR)
     }
 
     pub(super) fn begin(&mut self) {
         // A pause says nothing about the line.
-        if self.running == 0 {
+        if self.running == 0 && !self.is_queued() {
             self.sample = Some(Sample::new());
         }
         self.running += 1;
     }
 
-    pub(super) const fn end(&mut self) {
+    pub(super) fn end(&mut self) {
+        self.last_ended_at = Some(Instant::now());
         self.running -= 1;
     }
 
@@ -76,10 +87,14 @@ impl Crowd {
         let mean_seconds = sample.byte_seconds / sample.bytes.max(1) as f64;
         // Uploads that end together may have begun long before the sample.
         let rate = sample.bytes as f64 / elapsed.as_secs_f64().max(mean_seconds);
+        *sample = Sample::new();
         if mean_seconds >= QUEUED.as_secs_f64() {
             self.queued_at = Some(Instant::now());
+            self.queued_rate = rate;
+        } else if self.is_queued() && rate * USUAL_COPIES > self.queued_rate {
+            // Only forwarding keeps the queue away.
+            self.queued_at = Some(Instant::now());
         }
-        *sample = Sample::new();
         Some(rate)
     }
 }

@@ -389,7 +389,29 @@ mod tests {
             assert_eq!(uplink.wants_forwarding(size), expected, "{size} in {millis}");
             assert!(!uplink.wants_forwarding(1_000));
             drop(running);
+            assert_eq!(uplink.wants_forwarding(size), expected, "between two bursts");
+            sleep(Duration::from_secs(1)).await;
             assert!(!uplink.wants_forwarding(size));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn small_chunks_stay_forwarded_while_their_copies_would_fill_the_line() {
+        for (uploads, expected) in [(2, true), (1, false)] {
+            let uplink = Uplink::default();
+            let burst = async |count: usize, millis: u64| {
+                let running: Vec<_> = (0..count).map(|_| uplink.begin_small_upload()).collect();
+                sleep(Duration::from_millis(millis)).await;
+                for upload in running {
+                    upload.finish(20_000);
+                }
+            };
+            // The line carries about 13 uploads in a second.
+            burst(8, 600).await;
+            for _ in 0..400 {
+                burst(uploads, 250).await;
+            }
+            assert_eq!(uplink.wants_forwarding(20_000), expected, "{uploads}");
         }
     }
 
