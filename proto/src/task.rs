@@ -27,6 +27,9 @@ pub struct Task {
     /// No deletion depends on this verification, so samples of the copies are enough.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_audit: bool,
+    /// The audit may end without a result if all sources answer, and it would wake a resting disk. Later audits make up for it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub spares_rest: bool,
     /// The shard to make instead of a whole copy, or to keep after a cut, such as `4-0`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub shard: String,

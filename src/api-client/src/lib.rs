@@ -40,7 +40,9 @@ pub use error::{ClientError, SpoolError};
 #[doc(hidden)]
 pub use nodes::forwarding;
 pub use nodes::forwarding::Forwarding;
-pub use nodes::{Download, NodeClient, NodeError, Obstacle, RECEIPT, RECEIVED_BYTES, VOUCHER};
+pub use nodes::{
+    Download, NodeClient, NodeError, Obstacle, READER_VERIFIES, RECEIPT, RECEIVED_BYTES, RESTING, VOUCHER,
+};
 pub use request::{IdempotencyKey, InvalidKey, Request, RetrySafety};
 pub use reqwest::{StatusCode, Url};
 pub use response::ApiResponse;

@@ -14,6 +14,7 @@ use zephyrfs_server::http::AllowedHosts;
 
 use crate::args::Args;
 use crate::failure::{Code, Result};
+use crate::files::ranges::skips_first_chunk;
 use crate::files::{Budgets, CallerFiles, LargeFiles};
 use crate::forwarded::addresses_of;
 use crate::probes::Metrics;
@@ -137,7 +138,7 @@ impl Gateway {
         Ok(CallerFiles {
             caller: self.proxy.caller(token, addresses_of(request)),
             gateway: Arc::clone(self),
-            wants_content: request.method == Method::GET,
+            wants_content: request.method == Method::GET && !skips_first_chunk(&request.headers),
             public_turn: None,
         })
     }

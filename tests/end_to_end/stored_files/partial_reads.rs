@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use zephyrfs_client::{Client, ClientFiles, EncryptionKey, Files, GetOptions, NodeClient, PutOptions};
-use zephyrfs_tests::TestStore;
+use zephyrfs_tests::{TestStore, until};
 
-use super::{StorageNetwork, random};
+use super::{StorageNetwork, flip_bit, random};
 
 const MIB: usize = 1 << 20;
 
@@ -29,6 +29,8 @@ struct Link {
     faults: Mutex<Faults>,
     /// Bytes from the node to the tests' own client. Audits use the link too.
     sent: AtomicUsize,
+    /// Requests that have the node check its copy.
+    checks: AtomicUsize,
 }
 
 impl Link {
@@ -53,6 +55,7 @@ impl Link {
                     }
                     let find = |text: &[u8]| part.windows(text.len()).position(|window| window == text);
                     is_audit = find(b"?node=").is_some();
+                    self.checks.fetch_add(find(b"bytes=0-0").is_some().into(), Ordering::Relaxed);
                     if let Some(header) = find(b"proven-range").filter(|_| self.faults.lock().is_old) {
                         part[header] = b'x';
                     }
@@ -224,5 +227,64 @@ async fn rest_of_a_stalled_transfer_comes_from_another_node() {
             }
         }
     }
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reader_that_gets_damaged_content_has_the_node_judge_its_copy() {
+    let mut network = StorageNetwork::start(0).await;
+    let link = network.add_store_behind_link("near").await;
+    let content = random(MIB);
+    network.put_content(&content, None).await;
+    let copy = network.path("copy");
+    let get = async || {
+        network
+            .new_client(None)
+            .get("f", &copy, &GetOptions::default())
+            .await
+    };
+
+    link.set(Faults {
+        flips_at: Some(MIB / 2),
+        ..Faults::default()
+    });
+    get().await.unwrap_err();
+    assert!(link.checks.swap(0, Ordering::Relaxed) > 0);
+    link.set(Faults::default());
+    assert!(network.new_client(None).get_bytes("f").await.unwrap() == content);
+    assert_eq!(link.checks.load(Ordering::Relaxed), 0);
+
+    let (id, path) = network.stores[0].chunks().into_iter().next().unwrap();
+    flip_bit(&path);
+    get().await.unwrap_err();
+    let damaged = network.stores[0].disk(0).join("damaged").join(id);
+    until("the copy is set aside", async || damaged.exists().then_some(())).await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_ranges_of_a_chunk_come_from_one_node() {
+    let mut network = StorageNetwork::start(0).await;
+    let links = [
+        network.add_store_behind_link("near").await,
+        network.add_store_behind_link("near").await,
+    ];
+    let content = random(MIB);
+    network.put_content(&content, None).await;
+    let file = network.new_client(None).open("f", None).await.unwrap();
+    for link in &links {
+        link.set(Faults::default());
+    }
+    for start in (0..20).map(|number| number * 50_000) {
+        let mut read = Vec::new();
+        file.read(start as u64..start as u64 + 100, &mut read)
+            .await
+            .unwrap();
+        assert!(read == content[start..start + 100]);
+    }
+    let senders = links
+        .iter()
+        .filter(|link| link.sent.load(Ordering::Relaxed) > 16_000);
+    assert_eq!(senders.count(), 1);
     network.end().await;
 }

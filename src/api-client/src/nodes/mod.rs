@@ -52,6 +52,12 @@ pub const RECEIPT: &str = "receipt";
 /// Header with which a client offers to carry the node's report to the coordinator, and in which the node returns a voucher.
 pub const VOUCHER: &str = "voucher";
 
+/// Header with which a reader says that it verifies the content, and has the node check its copy if that fails.
+pub const READER_VERIFIES: &str = "reader-verifies";
+
+/// Header with which a `HEAD` asks only whether a disk of the node rests, and in which the node answers `true` or `false`.
+pub const RESTING: &str = "resting";
+
 /// What a writer asks for besides storing a chunk.
 #[derive(Debug, Clone, Copy, Default)]
 #[doc(hidden)]
@@ -254,6 +260,18 @@ impl NodeClient {
         self.ask(Method::HEAD, address, chunk, 0).await
     }
 
+    /// Returns true if a node says that one of its disks rests. The question does not wake it.
+    #[doc(hidden)]
+    pub async fn is_resting(&self, address: &str, chunk: &str) -> Result<bool, NodeError> {
+        let mut request = self.request(Method::HEAD, address, chunk)?;
+        request.builder = request.builder.header(RESTING, "wanted");
+        let response = self.send(address, request, &self.watch(address, 0)).await?;
+        Ok(response
+            .headers()
+            .get(RESTING)
+            .is_some_and(|answer| answer == "true"))
+    }
+
     async fn ask(&self, method: Method, address: &str, chunk: &str, size: u64) -> Result<bool, NodeError> {
         let request = self.request(method, address, chunk)?;
         match self.send(address, request, &self.watch(address, size)).await {
@@ -436,6 +454,8 @@ impl NodeClient {
     }
 
     /// Asks for a part of a chunk of the expected size. The node may send the whole chunk instead.
+    ///
+    /// The node may skip its own check, so a caller that finds damage must call [`Self::have_checked`].
     #[doc(hidden)]
     pub async fn get_part(
         &self,
@@ -444,12 +464,34 @@ impl NodeClient {
         size: u64,
         part: &ChunkPart,
     ) -> Result<Download, NodeError> {
-        let header = match part {
-            ChunkPart::Whole => return self.get_sized(address, chunk, size).await,
-            ChunkPart::From(offset) => (RANGE.as_str(), format!("bytes={offset}-")),
-            ChunkPart::Proven(range) => (PROVEN_RANGE, range.to_string()),
+        let mut headers = vec![(READER_VERIFIES, "true".to_owned())];
+        let read_first = match part {
+            ChunkPart::Whole if size <= batch::MAX_CHUNK as u64 => {
+                return self.get_sized(address, chunk, size).await;
+            }
+            ChunkPart::Whole => 0,
+            ChunkPart::From(offset) => {
+                headers.push((RANGE.as_str(), format!("bytes={offset}-")));
+                size
+            }
+            ChunkPart::Proven(range) => {
+                headers.push((PROVEN_RANGE, range.to_string()));
+                size
+            }
         };
-        self.get_with(address, chunk, size, part, &[header]).await
+        self.get_with(address, chunk, read_first, part, &headers).await
+    }
+
+    /// Has a node check its copy of a chunk, and report it if it is damaged. Nodes do that before they send a plain range.
+    ///
+    /// # Errors
+    /// [`NodeError`], also if the copy is damaged.
+    #[doc(hidden)]
+    pub async fn have_checked(&self, address: &str, chunk: &str, size: u64) -> Result<(), NodeError> {
+        let first_byte = (RANGE.as_str(), "bytes=0-0".to_owned());
+        self.get_with(address, chunk, size, &ChunkPart::Whole, &[first_byte])
+            .await
+            .map(drop)
     }
 
     /// Has a node answer a challenge, and send a range with its proof. The node may send the whole chunk instead.

@@ -24,7 +24,7 @@ use super::budget::{Budget, SPOOL_UNIT};
 const FRAME_CONTENT: usize = SPOOL_UNIT as usize;
 const FRAME_ON_DISK: usize = FRAME_CONTENT + 16;
 
-/// Bytes by which a buffer that a spool takes over may exceed a block.
+/// Bytes by which a buffer that a spool takes over may exceed a block, or its content.
 const MAX_SPARE: usize = 1 << 10;
 
 /// A sequence of bytes that is written once and then read. After an error, its content is incomplete.
@@ -45,7 +45,21 @@ enum Block {
         content: Vec<u8>,
         _memory: OwnedSemaphorePermit,
     },
+    /// A part of an [`AdoptedBuffer`].
+    Adopted(Bytes),
     Disk(DiskBlock),
+}
+
+/// A buffer that has become several blocks without a copy. It counts against the budget until the last of them is dropped.
+struct AdoptedBuffer {
+    content: Vec<u8>,
+    _memory: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for AdoptedBuffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.content
+    }
 }
 
 #[derive(Clone)]
@@ -126,13 +140,30 @@ impl Spool {
         Ok(())
     }
 
-    /// Like [`Self::push_blocking`], but takes the buffer over if it can become the first block. Leaves the buffer empty.
+    /// Like [`Self::push_blocking`], but takes the buffer over if it can become the first blocks. Leaves the buffer empty.
     pub(crate) fn append_blocking(&mut self, buffer: &mut Vec<u8>) -> Result<(), SpoolError> {
         // A decrypted chunk leaves some room in its buffer, but a short stretch must not keep the buffer of a whole chunk.
         let fits = buffer.len() <= self.block_size && buffer.capacity() <= self.block_size + MAX_SPARE;
         if self.size() == 0 && fits {
             self.tail = std::mem::take(buffer);
             return Ok(());
+        }
+        let is_full = buffer.len() > self.block_size && buffer.capacity() <= buffer.len() + MAX_SPARE;
+        if self.size() == 0
+            && is_full
+            && let Some(memory) = self
+                .budget
+                .block_in_memory(buffer.len().next_multiple_of(FRAME_CONTENT))
+        {
+            let mut rest = Bytes::from_owner(AdoptedBuffer {
+                content: std::mem::take(buffer),
+                _memory: memory,
+            });
+            while rest.len() >= self.block_size {
+                self.blocks
+                    .push_back(Block::Adopted(rest.split_to(self.block_size)));
+            }
+            return self.push_blocking(&rest);
         }
         self.push_blocking(buffer)?;
         buffer.clear();
@@ -221,6 +252,7 @@ impl Spool {
             let available = match self.blocks.get(index) {
                 None => &self.tail[start..],
                 Some(Block::Memory { content, .. }) => &content[start..],
+                Some(Block::Adopted(content)) => &content[start..],
                 Some(Block::Disk(block)) => {
                     frame = block.read_frame(start / FRAME_CONTENT)?;
                     &frame[start % FRAME_CONTENT..]
@@ -238,6 +270,7 @@ impl Spool {
         for block in &self.blocks {
             match block {
                 Block::Memory { content, .. } => visit(content),
+                Block::Adopted(content) => visit(content),
                 Block::Disk(block) => visit(&block.read_all(self.block_size / FRAME_CONTENT)?),
             }
         }
@@ -257,15 +290,16 @@ impl Spool {
     }
 
     /// Removes the first block, and returns its memory to the budget.
-    async fn pop(&mut self) -> Result<Option<Vec<u8>>, ClientError> {
+    async fn pop(&mut self) -> Result<Option<Bytes>, ClientError> {
         match self.blocks.pop_front() {
-            Some(Block::Memory { content, .. }) => Ok(Some(content)),
+            Some(Block::Memory { content, .. }) => Ok(Some(content.into())),
+            Some(Block::Adopted(content)) => Ok(Some(content)),
             Some(Block::Disk(block)) => {
                 let frames = self.block_size / FRAME_CONTENT;
-                Ok(Some(blocking(move || block.read_all(frames)).await??))
+                Ok(Some(blocking(move || block.read_all(frames)).await??.into()))
             }
             None if self.tail.is_empty() => Ok(None),
-            None => Ok(Some(std::mem::take(&mut self.tail))),
+            None => Ok(Some(std::mem::take(&mut self.tail).into())),
         }
     }
 
@@ -288,7 +322,7 @@ impl Spool {
     pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, ClientError>> + Send + 'static {
         stream::try_unfold(self, |mut spool| async move {
             let block = spool.pop().await?;
-            Ok(block.map(|block| (Bytes::from(block), spool)))
+            Ok(block.map(|block| (block, spool)))
         })
     }
 }
@@ -452,6 +486,27 @@ mod tests {
             let blocks: Vec<_> = spool.into_stream().try_collect().await.unwrap();
             assert!(blocks.concat() == content, "{length}");
             assert_eq!(budget.on_disk(), 0);
+        }
+    }
+
+    #[tokio::test]
+    async fn large_buffer_is_not_copied_and_counts_until_its_last_block_is_dropped() {
+        for length in [3 * UNIT, 2 * UNIT + 7] {
+            let budget = budget(1, 3, 100);
+            let expected = content(length);
+            let mut buffer = expected.clone();
+            let start = buffer.as_ptr();
+            let mut spool = Spool::new(&budget, u64::MAX);
+            spool.append_blocking(&mut buffer).unwrap();
+            let blocks: Vec<_> = spool.into_stream().try_collect().await.unwrap();
+            assert!(blocks.concat() == expected && buffer.is_empty(), "{length}");
+            assert_eq!(blocks[0].as_ptr(), start);
+
+            let mut second = Spool::new(&budget, u64::MAX);
+            second.append_blocking(&mut expected.clone()).unwrap();
+            assert_eq!(budget.on_disk(), 2 * SPOOL_UNIT);
+            drop(blocks);
+            assert!(budget.block_in_memory(3 * UNIT).is_some());
         }
     }
 

@@ -50,6 +50,7 @@ const MODEST_RATE: f64 = 1e6;
 /// A node that has begun to send.
 struct Opened<'n> {
     node: &'n ListedNode,
+    client: NodeClient,
     download: Download,
     load: Load,
 }
@@ -80,6 +81,7 @@ impl Reader {
         let limit = &self.transfer.files.speeds.limit;
         let _admitted = limit.admit_download(chunk.stored_size).await;
         let mut receiver = Receiver::new(buffer);
+        let wants_little = receiver.wants_little(chunk);
         let mut overtaken = Vec::new();
         // Under a limit, every node looks slow.
         let mut may_move = !limit.is_set();
@@ -92,7 +94,7 @@ impl Reader {
             let nodes = self
                 .locate(chunk, (&mut holders, &mut shards), attempt > 1)
                 .await?;
-            let mut candidates = self.rank_copies(&nodes, &holders, chunk, attempt == ATTEMPTS);
+            let mut candidates = self.rank_copies(&nodes, &holders, chunk, attempt == ATTEMPTS, wants_little);
             candidates.retain(|node| !shards.contains_key(&node.id));
             // Otherwise the shards are only tried after the whole copies have failed.
             let has_whole_copy = |node: &&ListedNode| {
@@ -117,7 +119,13 @@ impl Reader {
                 let opened = self
                     .open_any(&mut candidates, chunk, &part, &mut failures)
                     .await?;
-                let Some(Opened { node, download, load }) = opened else {
+                let Some(Opened {
+                    node,
+                    client,
+                    download,
+                    load,
+                }) = opened
+                else {
                     break;
                 };
                 let rivals = if may_move {
@@ -162,6 +170,10 @@ impl Reader {
                         let reason = format!("{}: the content is damaged", node.address);
                         self.transfer.suspects.blame(&node.id, reason.clone());
                         failures.reasons.insert(node.id.clone(), reason);
+                        // Only the node's own finding counts against its copy. A command may end soon, so this waits.
+                        let checking = client.have_checked(&node.address, &chunk.id, chunk.stored_size);
+                        let finding = Box::pin(checking).await;
+                        tracing::debug!(?finding, node_id = node.id, "A node has sent damaged content");
                     }
                 }
             }
@@ -261,6 +273,7 @@ impl Reader {
         holders: &[String],
         chunk: &StoredChunk,
         with_unlisted: bool,
+        wants_little: bool,
     ) -> VecDeque<&'n ListedNode> {
         let mut candidates: Vec<&ListedNode> = holders.iter().filter_map(|id| nodes.find(id)).collect();
         if with_unlisted {
@@ -273,6 +286,9 @@ impl Reader {
         ranked.sort_by_cached_key(|(node, prospect)| {
             let is_unlisted = !holders.contains(&node.id);
             let has_failed = self.transfer.suspects.failure(&node.id).is_some();
+            // A node reads the whole chunk for its first range, so all short ranges of a chunk go to the same one.
+            let affinity = wants_little
+                .then(|| *blake3::keyed_hash(chunk.hash.as_bytes(), node.id.as_bytes()).as_bytes());
             (
                 is_unlisted,
                 has_failed,
@@ -281,6 +297,7 @@ impl Reader {
                 node.is_relayed,
                 node.distance,
                 !node.is_neighbour,
+                affinity,
                 prospect.wait,
             )
         });
@@ -354,10 +371,10 @@ impl Reader {
                     let opened = client
                         .get_part(&node.address, &chunk.id, chunk.stored_size, part)
                         .await;
-                    (node, load, opened)
+                    (node, client, load, opened)
                 });
             }
-            let (node, mut load, opened) = tokio::select! {
+            let (node, client, mut load, opened) = tokio::select! {
                 biased;
                 Some(answer) = opening.next() => answer,
                 () = sleep(hedge_after), if !candidates.is_empty() => continue,
@@ -374,7 +391,12 @@ impl Reader {
                         visitor.begin();
                     }
                     load.begin(download.part().size(chunk.stored_size));
-                    return Ok(Some(Opened { node, download, load }));
+                    return Ok(Some(Opened {
+                        node,
+                        client,
+                        download,
+                        load,
+                    }));
                 }
                 Err(error) => self.note_refusal(node, &error, failures),
             }

@@ -12,10 +12,14 @@ use super::layout::StoredChunk;
 use super::paced::{Interruption, PacedDownload};
 use super::range_verifier::{RangeVerifier, stored_bytes};
 use super::verifier::{Damaged, Stretch, Verifier};
+use crate::content::budget::SPOOL_UNIT;
 use crate::transfer::window::IN_MEMORY;
 
 /// Up to this size, verifying a chunk costs less than changing threads.
 pub(crate) const SMALL_CHUNK: u64 = 16 << 10;
+
+/// The same for a range. Its content fits in one block of a spool.
+const SHORT_RANGE: u64 = SPOOL_UNIT;
 
 /// Proven content is passed on after this time, or when there is this much of it. Each time costs a change of threads.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(50);
@@ -80,6 +84,12 @@ impl<B: ChunkBuffer> Receiver<B> {
         self.buffer
     }
 
+    /// Returns true if the buffer wants only a short range of a larger chunk.
+    pub(crate) fn wants_little(&mut self, chunk: &StoredChunk) -> bool {
+        let lacking = self.buffer.rewind().map(|lacking| lacking.end - lacking.start);
+        lacking.is_some_and(|length| length <= SHORT_RANGE && length < chunk.size)
+    }
+
     /// Decides which part of a copy the next node is asked for.
     ///
     /// A proof makes the node read the chunk twice. So a buffer that wants all of it gets one only if it is urgent, and the
@@ -141,8 +151,10 @@ impl<B: ChunkBuffer> Receiver<B> {
             (ChunkPart::From(_), Some(verifier)) => self.receive_whole(source, chunk, verifier).await,
             (ChunkPart::Proven(range), _) => {
                 let lacking = self.buffer.rewind().unwrap_or(0..chunk.size);
-                let verifier = RangeVerifier::new(chunk, &range, stored_bytes(chunk, lacking));
-                self.receive_proven(source, Box::new(verifier)).await
+                let needed = stored_bytes(chunk, lacking);
+                let is_quick = needed.end - needed.start <= SHORT_RANGE && !B::ALWAYS_BLOCKS;
+                let verifier = RangeVerifier::new(chunk, &range, needed);
+                self.receive_proven(source, Box::new(verifier), is_quick).await
             }
             _ => {
                 self.buffer.rewind();
@@ -208,6 +220,7 @@ impl<B: ChunkBuffer> Receiver<B> {
         mut self,
         mut source: PacedDownload,
         mut verifier: Box<RangeVerifier>,
+        is_quick: bool,
     ) -> Result<Received<B>, ClientError> {
         let mut next_release = Instant::now();
         loop {
@@ -223,12 +236,16 @@ impl<B: ChunkBuffer> Receiver<B> {
             let releasable = verifier.releasable();
             let is_due = has_ended || releasable >= RELEASE_BYTES || Instant::now() >= next_release;
             if releasable > 0 && is_due {
-                let released;
-                (self, verifier, released) = blocking(move || {
+                let release = move || {
                     let released = verifier.release(|stretch| self.buffer.write_proven(stretch));
                     (self, verifier, released)
-                })
-                .await?;
+                };
+                let released;
+                (self, verifier, released) = if is_quick {
+                    release()
+                } else {
+                    blocking(release).await?
+                };
                 match released {
                     Ok(written) => written?,
                     Err(Damaged) => return Ok((self, Some(CopyFault::Damaged))),

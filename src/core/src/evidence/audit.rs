@@ -10,7 +10,7 @@ use crate::command::{PAGE, ReviewDisks, VerificationPlan};
 use crate::copies::{NodeLiveness, NodeLookup, addresses_to_test};
 use crate::engine::ScanCursor;
 use crate::id::{ChunkId, NodeId};
-use crate::row::{ChunkRow, ClusterRow, Complaint, CopyState, NodeRow, TaskReason, Usage};
+use crate::row::{ChunkRow, ClusterRow, Complaint, CopyState, NodeRow, TaskReason, TaskRow, Usage};
 use crate::sites::Exposure;
 use crate::units::{Millis, Timestamp};
 use crate::{Context, NodeMap};
@@ -30,6 +30,9 @@ const CONFLICT_PAUSE: u32 = 6;
 /// Audits with a short pause for a node that no witness at another site has reached. Older nodes send a chunk for each.
 const QUICK_OUTSIDERS: usize = 5;
 
+/// Audits wake resting disks once in this time.
+const WAKING_PERIOD: Millis = Millis::from_seconds(3_600);
+
 /// Longest time that an inventory may take.
 const INVENTORY_TIME: Millis = Millis::from_seconds(3_600);
 
@@ -42,6 +45,62 @@ pub struct AuditRound<'a> {
     pub context: Context,
     /// Expected interval between the heartbeats of a node.
     pub heartbeat_interval: Millis,
+    /// See [`is_waking_time`].
+    pub is_waking_time: bool,
+}
+
+/// Returns true in the last minutes of each hour of the cluster's life. All audits then read from the disks, and each node gets as
+/// many as the whole hour would usually bring. So the other audits may spare resting disks, whatever the nodes claim.
+pub fn is_waking_time(at: Timestamp, cluster: Option<&ClusterRow>, nodes: &NodeMap) -> bool {
+    let history = cluster.and_then(|cluster| cluster.history.as_ref());
+    let start = history.map_or(Timestamp::EPOCH, |history| history.since);
+    let period = WAKING_PERIOD.get();
+    let passed = at.since(start).get() % period;
+    // The limit on audits stretches the pause in a large network.
+    let pause = (nodes.verifiers().len().div_ceil(MAX_AUDITS) as u64).max(SHORT_PAUSE.into());
+    passed >= period.saturating_sub(period * pause / u64::from(USUAL_PAUSE))
+}
+
+/// Returns true if a task is an audit that need not wake a resting disk. `involved` are its witness and its sources.
+///
+/// Only a real read ends a doubt about one of them.
+pub fn spares_rest(
+    task: &TaskRow,
+    mut involved: impl Iterator<Item = NodeId>,
+    current: &impl NodeLookup,
+    cluster: Option<&ClusterRow>,
+    nodes: &NodeMap,
+) -> bool {
+    let is_beyond_doubt = |id: NodeId| {
+        current.node(&id).is_some_and(|node| {
+            node.kind().verifies()
+                && node.reach.failures == 0
+                && !(node.reach.fails_self_test && nodes.only_witness().is_some())
+                && !node.disk.awaits_evidence()
+                && nodes.witnesses().complaints(node).next().is_none()
+                && missing_witnesses(&id, node, nodes).next().is_none()
+        })
+    };
+    task.reason == TaskReason::Audit
+        && !is_waking_time(task.created_at, cluster, nodes)
+        && involved.all(is_beyond_doubt)
+}
+
+/// Returns the witnesses at other sites, if the node lacks their evidence.
+fn missing_witnesses<'n>(
+    id: &NodeId,
+    node: &'n NodeRow,
+    nodes: &'n NodeMap,
+) -> impl Iterator<Item = &'n NodeId> + use<'n> {
+    let candidates = match nodes.sites().exposure(id) {
+        Exposure::Unproven | Exposure::Closed => nodes.verifiers(),
+        Exposure::Direct | Exposure::Relayed(_) | Exposure::OnlyIpv6 => &[],
+    };
+    candidates.iter().filter(move |id| {
+        nodes
+            .node(id)
+            .is_some_and(|other| other.serves_reads() && other.is_outsider_to(node))
+    })
 }
 
 /// Decides when each node is audited, and by which witnesses.
@@ -110,7 +169,9 @@ impl AuditSchedule {
                 return Timestamp::EPOCH;
             };
             let mut pause = audits.pause(node.row, round.nodes.witnesses());
-            if audits.outsiders_asked < QUICK_OUTSIDERS && round.missing_witnesses(*node).next().is_some() {
+            let needs_outsider = audits.outsiders_asked < QUICK_OUTSIDERS
+                && missing_witnesses(node.id, node.row, round.nodes).next().is_some();
+            if needs_outsider || round.is_waking_time {
                 pause = SHORT_PAUSE;
             }
             audits.last_at.plus(round.heartbeat_interval.times(pause))
@@ -161,7 +222,7 @@ impl AuditSchedule {
         node: NodeLiveness<'n>,
         round: &AuditRound<'n>,
     ) -> Option<&'n NodeId> {
-        let outsiders: Vec<_> = round.missing_witnesses(node).collect();
+        let outsiders: Vec<_> = missing_witnesses(node.id, node.row, round.nodes).collect();
         let audits = self.audits_of(node.id);
         if outsiders.is_empty() {
             audits.outsiders_asked = 0;
@@ -187,7 +248,9 @@ impl AuditSchedule {
     /// reason for doubt.
     pub fn due_self_test<'n>(&self, round: &AuditRound<'n>) -> Option<&'n NodeId> {
         let node = round.nodes.only_witness()?;
-        let pause = if node.row.reach.fails_self_test {
+        let pause = if round.is_waking_time {
+            SHORT_PAUSE
+        } else if node.row.reach.fails_self_test {
             CONFLICT_PAUSE
         } else {
             USUAL_PAUSE
@@ -253,21 +316,7 @@ pub enum Pardon {
     Yes,
 }
 
-impl<'n> AuditRound<'n> {
-    /// Returns the witnesses at other sites, if the node lacks their evidence.
-    fn missing_witnesses(&self, node: NodeLiveness<'n>) -> impl Iterator<Item = &'n NodeId> + use<'n> {
-        let nodes = self.nodes;
-        let candidates = match nodes.sites().exposure(node.id) {
-            Exposure::Unproven | Exposure::Closed => nodes.verifiers(),
-            Exposure::Direct | Exposure::Relayed(_) | Exposure::OnlyIpv6 => &[],
-        };
-        candidates.iter().filter(move |id| {
-            nodes
-                .node(id)
-                .is_some_and(|other| other.serves_reads() && other.is_outsider_to(node.row))
-        })
-    }
-
+impl AuditRound<'_> {
     /// Returns the nodes whose confinement to their sites begins or ends.
     pub fn confinements(&self, replication_factor: usize) -> Vec<(NodeId, bool)> {
         let confined = self.nodes.sites().to_confine(self.nodes, replication_factor);

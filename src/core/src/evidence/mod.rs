@@ -11,7 +11,9 @@ mod read_backs;
 mod verification;
 mod witnesses;
 
-pub use audit::{AuditRound, AuditSchedule, MAX_AUDITS, OutdatedNodes, Pardon, matches_usage};
+pub use audit::{
+    AuditRound, AuditSchedule, MAX_AUDITS, OutdatedNodes, Pardon, is_waking_time, matches_usage, spares_rest,
+};
 pub use copy_count::CopyCount;
 pub use disk_doubt::{DiskDoubt, DiskNews};
 pub use missing_disk::{Listed, missing_disk};

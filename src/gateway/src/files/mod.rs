@@ -78,7 +78,7 @@ pub(crate) fn check_spelling(id: &str, rules: NameRules) -> Result<()> {
 pub(crate) struct CallerFiles {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) caller: Caller,
-    /// The request is a `GET`, so it probably reads the file that it opens.
+    /// The request is a `GET`, and probably reads the start of the file that it opens.
     pub(crate) wants_content: bool,
     /// Set for a reader of public files, who has one of a few turns.
     pub(crate) public_turn: Option<Arc<OwnedSemaphorePermit>>,

@@ -10,6 +10,9 @@ use axum::http::HeaderMap;
 use super::text;
 use crate::failure::{Code, Result};
 
+/// The usual size of a file's first chunk.
+const FIRST_CHUNK: u64 = 4 << 20;
+
 /// The three forms of a range (RFC 9110, section 14.1.2).
 enum RangeSpec {
     /// `FIRST-LAST`
@@ -21,6 +24,10 @@ enum RangeSpec {
 }
 
 impl RangeSpec {
+    fn of(headers: &HeaderMap) -> Option<Self> {
+        Self::parse(text(headers, "range")?.strip_prefix("bytes=")?.trim())
+    }
+
     /// Parses the text after `bytes=`. Returns `None` if it is malformed, or a list of several ranges.
     fn parse(text: &str) -> Option<Self> {
         let (before_dash, after_dash) = text.split_once('-')?;
@@ -60,10 +67,7 @@ pub(super) fn to_read(headers: &HeaderMap, size: u64, etag: &str) -> Result<Opti
     {
         return Ok(None);
     }
-    let spec = text(headers, "range")
-        .and_then(|header| header.strip_prefix("bytes="))
-        .and_then(|spec| RangeSpec::parse(spec.trim()));
-    let Some(spec) = spec else {
+    let Some(spec) = RangeSpec::of(headers) else {
         return Ok(None);
     };
     let range = spec.within(size);
@@ -73,6 +77,14 @@ pub(super) fn to_read(headers: &HeaderMap, size: u64, etag: &str) -> Result<Opti
         return Err(failure);
     }
     Ok(Some(range))
+}
+
+/// Returns true if a request probably has no use for the nodes and tickets of its file's first chunk.
+pub(crate) fn skips_first_chunk(headers: &HeaderMap) -> bool {
+    match RangeSpec::of(headers) {
+        Some(RangeSpec::Between { first, .. } | RangeSpec::From { first }) => first >= FIRST_CHUNK,
+        Some(RangeSpec::Suffix { .. }) | None => false,
+    }
 }
 
 /// Returns the bytes of a source that `x-amz-copy-source-range` selects. Without that header, it returns all.

@@ -5,7 +5,9 @@ use std::time::Instant;
 use zephyrfs_core::command::{AssignVerifications, PAGE, ReviewDisks, VerificationPlan};
 use zephyrfs_core::copies::{NodeLiveness, NodeLookup as _};
 use zephyrfs_core::engine::ScanCursor;
-use zephyrfs_core::evidence::{AuditRound, AuditSchedule, MAX_AUDITS, Pardon, ReadBacks, matches_usage};
+use zephyrfs_core::evidence::{
+    AuditRound, AuditSchedule, MAX_AUDITS, Pardon, ReadBacks, is_waking_time, matches_usage,
+};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::NodeRow;
 use zephyrfs_core::{Command, NodeMap, ReadSet};
@@ -90,9 +92,12 @@ impl Repairer {
     }
 
     fn audit_round<'n>(&self, nodes: &'n NodeMap) -> AuditRound<'n> {
+        let context = self.base.rules_context();
+        let cluster = self.base.cluster_state.get();
         AuditRound {
             nodes,
-            context: self.base.rules_context(),
+            context,
+            is_waking_time: is_waking_time(context.now, cluster.as_ref(), nodes),
             heartbeat_interval: self.base.settings().heartbeat_interval.into(),
         }
     }

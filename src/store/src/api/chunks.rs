@@ -18,7 +18,7 @@ use http_range_header::{EndPosition, StartPosition, parse_range_header};
 use tokio::time::timeout;
 use zephyrfs_agent::Storage as _;
 use zephyrfs_api_client::proofs::{CHALLENGE, Challenge, PROVEN_RANGE, ProvenRange, Tree, TreeBuilder};
-use zephyrfs_api_client::{RECEIPT, RECEIVED_BYTES, VOUCHER};
+use zephyrfs_api_client::{READER_VERIFIES, RECEIPT, RECEIVED_BYTES, RESTING, VOUCHER};
 use zephyrfs_runtime::direct::Block;
 
 use super::error::ApiError;
@@ -34,6 +34,12 @@ pub(super) const MAX_SILENCE: Duration = Duration::from_secs(120);
 
 /// Each part of an upload costs a change of threads and a wait for the disk.
 const WRITTEN_PART: usize = 1 << 20;
+
+/// The same holds for a whole chunk that is sent.
+const SENT_PART: usize = 512 << 10;
+
+/// Two usual leaves, which a range of 16 KiB needs.
+const SHORT_RANGE: u64 = 32 << 10;
 
 /// Stores the body. The response comes when it is durable, and the coordinator knows it or the client gets a voucher.
 pub(super) async fn put(
@@ -83,13 +89,17 @@ pub(super) async fn confirm(
     }
 }
 
-/// Returns the size of a chunk, and the progress of its uploads.
+/// Returns the size of a chunk, and the progress of its uploads; or only whether the node rests.
 pub(super) async fn head(
     State(state): State<ApiState>,
     Path(id): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let id: ChunkId = id.parse()?;
+    if headers.contains_key(RESTING) {
+        let answer = state.node.is_resting().to_string();
+        return Ok((StatusCode::NO_CONTENT, [(RESTING, answer)]).into_response());
+    }
     if let Some(shard) = shards::requested(&headers)? {
         return shards::head(&state.node, id, shard).await;
     }
@@ -99,7 +109,7 @@ pub(super) async fn head(
     Ok((received, response.ok_or_else(ApiError::not_found)).into_response())
 }
 
-/// Returns a chunk, or a part of it. Damaged content is never sent completely.
+/// Returns a chunk, or a part of it. Damaged content is never sent completely, unless the reader says that it verifies.
 pub(super) async fn get(
     State(state): State<ApiState>,
     Path(id): Path<String>,
@@ -113,18 +123,34 @@ pub(super) async fn get(
     if let Some(shard) = shards::requested(&headers)? {
         return shards::get(&state, (id, shard), &headers, is_proof).await;
     }
+    let reader_verifies = headers.contains_key(READER_VERIFIES) && !is_proof;
+    let proven = text(PROVEN_RANGE).and_then(ProvenRange::parse);
+    let short = proven.as_ref().filter(|_| reader_verifies);
+    let short = short.and_then(|range| ShortRange::of(&state, id, range));
     let open = move |reader: ChunkReader| {
         if is_proof && let Err(error) = reader.forget_cached() {
-            return Opened::Content(Err(error));
+            return Begun::Chunk(Opened::Content(Err(error)));
         }
-        Opened::of(reader, is_whole)
+        match &short {
+            Some(short) if short.range.chunk_size() == reader.size() => {
+                Begun::Range(short.range.clone(), short.read(reader))
+            }
+            Some(_) | None => Begun::Chunk(Opened::of(reader, is_whole)),
+        }
     };
-    let Some(opened) = state.node.open(id.into(), open).await? else {
+    let Some(begun) = state.node.open(id.into(), open).await? else {
         return shards::assemble(&state.node, id, &headers, is_proof).await;
     };
-    let reader = match opened {
-        Opened::Reader(reader) => reader,
-        Opened::Content(content) => {
+    let reader = match begun {
+        Begun::Range(range, body) => {
+            let body = body.map_err(|error| unreadable(&state.node, id, &error))?;
+            state.node.metrics().sent(range.bytes().end - range.bytes().start);
+            let length = body.len() as u64;
+            let response = with_length(body.into(), length);
+            return Ok(([(PROVEN_RANGE, range.to_string())], response).into_response());
+        }
+        Begun::Chunk(Opened::Reader(reader)) => reader,
+        Begun::Chunk(Opened::Content(content)) => {
             let content = whole(&state.node, id, content)?;
             let size = content.len() as u64;
 
@@ -133,20 +159,18 @@ pub(super) async fn get(
     };
     let size = reader.size();
     // A caller that expects another size gets the whole chunk, and judges that.
-    if let Some(proven) = text(PROVEN_RANGE).and_then(ProvenRange::parse)
+    if let Some(proven) = proven
         && proven.chunk_size() == size
     {
-        return with_proof(
-            &state,
-            id,
-            reader,
-            &proven,
-            text(CHALLENGE).and_then(Challenge::parse),
-        )
-        .await;
+        let challenge = text(CHALLENGE).and_then(Challenge::parse);
+        return with_proof(&state, id, reader, &proven, challenge, reader_verifies).await;
     }
-    let lane = state.lane(Some(size), PART);
+    let lane = state.lane(Some(size), SENT_PART);
     match range.map_or(Requested::Whole, |range| requested_range(range, size)) {
+        Requested::Whole if reader_verifies => {
+            let parts = stream(state.node, id, reader.unchecked(0..size), lane);
+            Ok(with_length(Body::from_stream(parts), size))
+        }
         Requested::Whole => Ok(with_length(
             Body::from_stream(stream(state.node, id, reader, lane)),
             size,
@@ -158,6 +182,39 @@ pub(super) async fn get(
             let length = [(header::CONTENT_RANGE, format!("bytes */{size}"))];
             Ok((StatusCode::RANGE_NOT_SATISFIABLE, length).into_response())
         }
+    }
+}
+
+/// What the thread that opens a chunk has done with it.
+enum Begun {
+    Chunk(Opened),
+    /// The body for a [`ShortRange`].
+    Range(ProvenRange, io::Result<Vec<u8>>),
+}
+
+/// A few leaves whose proof is known, for a reader that verifies. They are read at once, like a small chunk.
+struct ShortRange {
+    range: ProvenRange,
+    proof: Vec<u8>,
+}
+
+impl ShortRange {
+    fn of(state: &ApiState, id: ChunkId, range: &ProvenRange) -> Option<Self> {
+        if range.bytes().end - range.bytes().start > SHORT_RANGE {
+            return None;
+        }
+        let tree = state.trees.lock().get(id)?;
+        Some(Self {
+            proof: tree.proof(range)?,
+            range: range.clone(),
+        })
+    }
+
+    /// Returns the proof, followed by the leaves. It blocks.
+    fn read(&self, reader: ChunkReader) -> io::Result<Vec<u8>> {
+        let mut leaves = Block::new(SHORT_RANGE as usize);
+        reader.unchecked(self.range.bytes()).read(&mut leaves)?;
+        Ok([self.proof.as_slice(), &leaves].concat())
     }
 }
 
@@ -275,6 +332,7 @@ async fn with_proof(
     reader: ChunkReader,
     range: &ProvenRange,
     challenge: Option<Challenge>,
+    reader_verifies: bool,
 ) -> Result<Response, ApiError> {
     let node = &state.node;
     // A challenge is about the whole file as it is now.
@@ -287,17 +345,21 @@ async fn with_proof(
             examined.map_err(|error| unreadable(node, id, &error))?
         }
     };
-    // Audits choose their chunks at random, and would only displace the trees of readers.
-    if challenge.is_none() {
-        state.trees.lock().insert(id, Arc::clone(&tree));
-    }
     let wrong_size = || io::Error::new(io::ErrorKind::InvalidData, "the file has a wrong size");
     let proof = tree
         .proof(range)
         .ok_or_else(|| unreadable(node, id, &wrong_size()))?;
-    let leaves = reader
+    // A proof depends on every leaf, so this also checks a new tree, and with it the whole file.
+    let mut leaves = reader
         .leaves(range, &proof)
         .map_err(|error| unreadable(node, id, &error))?;
+    if reader_verifies {
+        leaves = leaves.unchecked();
+    }
+    // Audits choose their chunks at random, and would only displace the trees of readers.
+    if challenge.is_none() {
+        state.trees.lock().insert(id, tree);
+    }
 
     let size = range.bytes().end - range.bytes().start;
     let length = proof.len() as u64 + size;
@@ -317,13 +379,13 @@ async fn with_proof(
         .into_response())
 }
 
-/// Reads and checks a whole chunk. Returns its tree, and the result of the hasher. It blocks.
+/// Reads a whole chunk. Returns its tree, which is not checked yet, and the result of the hasher. It blocks.
 fn examine(
-    mut reader: ChunkReader,
+    reader: ChunkReader,
     mut hasher: Option<Box<blake3::Hasher>>,
 ) -> io::Result<(ChunkReader, Arc<Tree>, Option<blake3::Hash>)> {
     let mut builder = TreeBuilder::new(reader.size());
-    reader.verify_with(|part| {
+    reader.visit_unchecked(|part| {
         builder.update(part);
         if let Some(hasher) = &mut hasher {
             hasher.update(part);

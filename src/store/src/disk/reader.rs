@@ -104,6 +104,18 @@ impl ChunkReader {
         self.verify_with(|_| {})
     }
 
+    /// Shows each part to `visit`, which has to check them.
+    pub(crate) fn visit_unchecked(&self, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
+        let mut part = Block::new(PART);
+        let mut left = 0..self.size;
+        while !left.is_empty() {
+            read_part(&*self.file, left.clone(), &mut part)?;
+            left.start += part.len() as u64;
+            visit(&part);
+        }
+        Ok(())
+    }
+
     /// Like [`Self::verify`], and shows each part to `visit`.
     pub(crate) fn verify_with(&mut self, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
         let mut part = Block::new(PART);
@@ -119,14 +131,19 @@ impl ChunkReader {
     /// Checks the whole content, and then reads only a part of it.
     pub(crate) fn restrict(mut self, range: Range<u64>) -> io::Result<RangeReader> {
         self.verify()?;
-        Ok(RangeReader {
+        Ok(self.unchecked(range))
+    }
+
+    /// Reads a part of the content without checking it.
+    pub(crate) fn unchecked(self, range: Range<u64>) -> RangeReader {
+        RangeReader {
             file: self.file,
             left: range,
             check: None,
-        })
+        }
     }
 
-    /// Reads only these leaves, and checks each of them against their proof.
+    /// Checks a proof against the id, and then reads only its leaves. Each of them is checked against the proof.
     pub(crate) fn leaves(self, range: &ProvenRange, proof: &[u8]) -> io::Result<RangeReader> {
         let mut check = ProofCheck::new(range.clone(), self.name.chunk.hash());
         check.accept(proof).map_err(damaged)?;
@@ -143,11 +160,16 @@ impl ChunkReader {
 pub(crate) struct RangeReader {
     file: Box<dyn OpenFile>,
     left: Range<u64>,
-    /// `None` if the whole chunk was checked just before.
+    /// `None` if the whole chunk was checked just before, or the receiver checks it.
     check: Option<ProofCheck>,
 }
 
 impl RangeReader {
+    /// Leaves the check of the content to its receiver.
+    pub(crate) fn unchecked(self) -> Self {
+        Self { check: None, ..self }
+    }
+
     /// Replaces the content of `part` with the next part, which is empty at the end.
     pub(crate) fn read(&mut self, part: &mut Block) -> io::Result<()> {
         read_part(&*self.file, self.left.clone(), part)?;

@@ -5,6 +5,7 @@ mod challenges;
 mod holding;
 mod membership;
 mod reserve;
+mod resting;
 mod shard_checks;
 mod shard_sources;
 mod shards;

@@ -103,6 +103,11 @@ impl Tasks {
 
     async fn verify(&self, task: &Task, begin_by: Instant) -> Result<(), TaskError> {
         self.node.traffic.require(Allowance::Reserve)?;
+        if Box::pin(self.node.spares_audit(task)).await {
+            // A claim to rest is no evidence, so the report has no results.
+            let reported = self.node.confirmations.verified(report_for(task)).await;
+            return reported.map_err(|_unconfirmed| TaskError::Unverified);
+        }
         let result = self
             .verifier
             .verify(&self.node, task.chunk_id.parse()?, task, begin_by)

@@ -4,6 +4,7 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, Response, StatusCode};
 use tonic::codegen::Service as _;
+use zephyrfs_api_client::READER_VERIFIES;
 use zephyrfs_api_client::proofs::{CHALLENGE, Challenge, PROVEN_RANGE, ProofCheck, ProvenRange};
 use zephyrfs_testkit::disks::Machine;
 
@@ -88,4 +89,43 @@ async fn proofs_bypass_the_page_cache() {
         let is_sent = response.status().is_success() && to_bytes(response.into_body(), 60_000).await.is_ok();
         assert_eq!(is_sent, !is_proof, "{headers:?}");
     }
+}
+
+#[tokio::test]
+async fn only_a_reader_that_verifies_gets_damaged_content() {
+    let (machine, mut api) = node_with_chunk();
+    let verifies = (READER_VERIFIES, "true");
+    assert!(proves(&mut api, FIRST_LEAF).await);
+    let mut damaged = large_content();
+    damaged[49_999] ^= 1;
+    machine
+        .disk(0)
+        .set_chunk(&id_of(&large_content()).to_string(), Some(damaged.clone()));
+    for (headers, is_expected) in [
+        (&[verifies][..], true),
+        (&[verifies, (PROVEN_RANGE, LAST_LEAF)], true),
+        (&[verifies, (PROVEN_RANGE, "0-49999/50000")], true),
+        (&[], false),
+        (&[verifies, ("range", "bytes=49000-")], false),
+        (&[verifies, ("cache-control", "no-cache")], false),
+    ] {
+        let response = get(&mut api, headers).await;
+        let body = to_bytes(response.into_body(), 60_000).await;
+        let is_sent = body.is_ok_and(|body| body.ends_with(&damaged[49_152..]));
+        assert_eq!(is_sent, is_expected, "{headers:?}");
+    }
+}
+
+#[tokio::test]
+async fn tree_of_a_damaged_file_is_not_kept() {
+    let (machine, mut api) = node_with_chunk();
+    let id = id_of(&large_content()).to_string();
+    let mut damaged = large_content();
+    damaged[49_999] ^= 1;
+    machine.disk(0).set_chunk(&id, Some(damaged));
+    let response = get(&mut api, &[(PROVEN_RANGE, FIRST_LEAF), (READER_VERIFIES, "true")]).await;
+    assert_eq!(response.status(), StatusCode::INTERNAL_SERVER_ERROR);
+
+    machine.disk(0).set_chunk(&id, Some(large_content()));
+    assert!(proves(&mut api, FIRST_LEAF).await);
 }

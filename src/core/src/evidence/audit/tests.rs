@@ -1,14 +1,18 @@
-use super::{AuditRound, AuditSchedule, MAX_AUDITS, OutdatedNodes, Pardon, matches_usage};
+use std::collections::BTreeMap;
+
+use super::{
+    AuditRound, AuditSchedule, MAX_AUDITS, OutdatedNodes, Pardon, is_waking_time, matches_usage, spares_rest,
+};
 use crate::command::ReviewDisks;
 use crate::copies::NodeLiveness;
 use crate::encoding::Version;
-use crate::id::NodeId;
+use crate::id::{NodeId, TaskId};
 use crate::row::CopyState::{Assigned, Missing, Stored};
-use crate::row::{ClusterRow, DiskEvidence, Usage};
+use crate::row::{ClusterRow, DiskEvidence, History, TaskKind, TaskReason, TaskRow, Usage};
 use crate::test_nodes::{
     NOW, TestNode, basic_node, chunk, four_stores, node_map, old_store, seconds_ago, store,
 };
-use crate::units::{AppliedIndex, Millis, Timestamp};
+use crate::units::{AppliedIndex, ByteSize, Millis, Timestamp};
 use crate::{Context, NodeMap};
 
 /// Returns a round with heartbeats every ten seconds, this long after the node map was built.
@@ -21,6 +25,7 @@ fn round(nodes: &NodeMap, seconds_later: u64) -> AuditRound<'_> {
             version: Version::NEWEST,
         },
         heartbeat_interval: Millis::from_seconds(10),
+        is_waking_time: false,
     }
 }
 
@@ -269,5 +274,73 @@ fn reported_chunks_may_exceed_the_usage_only_by_garbage() {
     };
     for (reported, expected) in [(9, false), (10, true), (12, true), (13, false)] {
         assert_eq!(matches_usage(reported, usage, 2), expected, "{reported}");
+    }
+}
+
+fn cluster_since_now() -> ClusterRow {
+    ClusterRow {
+        history: Some(History {
+            since: NOW,
+            ..History::default()
+        }),
+        ..ClusterRow::default()
+    }
+}
+
+#[test]
+fn waking_time_brings_each_node_the_audits_of_a_whole_hour() {
+    let cluster = cluster_since_now();
+    for (count, expected_minutes) in [(4, 4), (250, 10)] {
+        let nodes = node_map((0..count).map(|number| store(&format!("n{number}"))));
+        let mut schedule = AuditSchedule::default();
+        let mut waking_seconds = 0;
+        let mut audits = BTreeMap::<_, u32>::new();
+        for seconds in (0..3_600).step_by(10) {
+            let mut round = round(&nodes, seconds);
+            round.is_waking_time = is_waking_time(round.context.now, Some(&cluster), &nodes);
+            waking_seconds += 10 * u32::from(round.is_waking_time);
+            for node in schedule.due_nodes(&round) {
+                schedule.record_audit(node.id, round.context.now, true);
+                *audits.entry(node.id).or_default() += u32::from(round.is_waking_time);
+            }
+        }
+        assert_eq!(waking_seconds, expected_minutes * 60);
+        assert_eq!(audits.len(), count);
+        assert!(audits.values().all(|audits| *audits == 12), "{audits:?}");
+    }
+}
+
+#[test]
+fn audit_spares_resting_disks_unless_it_is_waking_time_or_a_node_is_in_doubt() {
+    let untested = store("a").with(|row| row.reach = row.reach.untested());
+    for (node, reason, minutes, expected) in [
+        (store("a"), TaskReason::Audit, 55, true),
+        (store("a"), TaskReason::Audit, 56, false),
+        (store("a"), TaskReason::Audit, 60, true),
+        (store("a"), TaskReason::Coding, 5, false),
+        (untested, TaskReason::Audit, 5, false),
+        (store("a").failed_reads("b", 1), TaskReason::Audit, 5, false),
+        (
+            store("a").unreadable_for(&["b"]).read_by("c"),
+            TaskReason::Audit,
+            5,
+            false,
+        ),
+    ] {
+        let nodes = four_stores([node.clone()]);
+        let task = TaskRow {
+            reason,
+            created_at: NOW.plus(Millis::from_seconds(minutes * 60)),
+            id: TaskId::from_bytes([1; 16]),
+            kind: TaskKind::Verify,
+            deadline: NOW,
+            attempt: 1,
+            source: None,
+            size: ByteSize::new(1_000),
+            is_planned: false,
+        };
+        let involved = ["a", "d"].into_iter().map(NodeId::from);
+        let spares = spares_rest(&task, involved, &nodes, Some(&cluster_since_now()), &nodes);
+        assert_eq!(spares, expected, "{node:?} after {minutes} minutes");
     }
 }

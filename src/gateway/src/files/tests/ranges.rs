@@ -5,7 +5,7 @@ use proptest::sample::select;
 use proptest::{collection, option, prop_oneof};
 
 use crate::failure::Code;
-use crate::files::ranges::{to_copy, to_read};
+use crate::files::ranges::{skips_first_chunk, to_copy, to_read};
 use crate::testing::{for_all, headers, outcome};
 
 const ETAG: &str = "abc";
@@ -195,4 +195,18 @@ fn no_text_selects_bytes_outside_the_file() {
             assert!(range.start < range.end && range.end <= size, "{text}: {range:?}");
         }
     });
+}
+
+#[test]
+fn only_a_range_far_from_the_start_skips_the_first_chunk() {
+    for (range, expected) in [
+        ("bytes=4194303-", false),
+        ("bytes=4194304-", true),
+        ("bytes=5000000-5000001", true),
+        ("bytes=-5000000", false),
+        ("nonsense", false),
+    ] {
+        let headers = headers(&[&format!("range: {range}")]);
+        assert_eq!(skips_first_chunk(&headers), expected, "{range}");
+    }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use zephyrfs_core::command::{PAGE, StartDeletions, TaskRef};
 use zephyrfs_core::copies::{NodeLookup, Standing, addresses_to_test, strength_by};
 use zephyrfs_core::engine::{At, Freshness, TaskKey};
-use zephyrfs_core::evidence::{copies_to_verify, holders_to_verify};
+use zephyrfs_core::evidence::{copies_to_verify, holders_to_verify, spares_rest};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::TaskClass;
 use zephyrfs_core::row::{
@@ -186,13 +186,26 @@ impl Delivery {
             .filter(|((_, chunk), task)| {
                 !task.is_planned && self.may_tell(node, chunk, task) && self.is_still_safe(chunk, task)
             })
-            .filter_map(|((node, chunk), task)| task_message(node, chunk, task, &self.view))
+            .filter_map(|((_, chunk), task)| self.message(node, chunk, task))
             .take(MAX_TASKS)
             .map(|message| {
                 serde_json::to_string(&message)
                     .map_err(|error| inconsistent_state(&format!("cannot write a task as JSON: {error}")))
             })
             .collect()
+    }
+
+    fn message(&self, node: &NodeId, chunk: &ChunkId, task: &TaskRow) -> Option<Task> {
+        let mut message = task_message(node, chunk, task, &self.view)?;
+        let sources = message
+            .sources
+            .iter()
+            .map(|source| NodeId::from(source.node_id.as_str()));
+        let involved = sources.chain([node.clone()]);
+        let cluster = self.view.cluster.as_ref();
+        message.spares_rest =
+            message.is_audit && spares_rest(task, involved, &self.view, cluster, &self.node_map);
+        Some(message)
     }
 
     /// Returns true unless the task is a deletion that a restored state does not justify, or whose verification is too old.
@@ -306,6 +319,7 @@ fn task_message(node: &NodeId, chunk: &ChunkId, task: &TaskRow, view: &View) -> 
         sources,
         deadline: task.deadline.as_unix_seconds(),
         is_audit: task.kind == TaskKind::Verify && task.source.is_none(),
+        spares_rest: false,
         shard: shard.map(|shard| shard.to_string()).unwrap_or_default(),
     })
 }

@@ -105,6 +105,7 @@ async fn verify(own_copy: Option<Vec<u8>>, holder: &str, is_audit: bool, size: u
         }],
         deadline: 0,
         is_audit,
+        spares_rest: false,
         shard: String::new(),
     };
     let begin_by = Instant::now() + Duration::from_secs(600);
