@@ -1900,6 +1900,9 @@ pub struct ReportChunksRequest {
     /// The node has given vouchers for all of `chunks`, so they are probably recorded already.
     #[prost(bool, tag = "5")]
     pub has_vouched: bool,
+    /// If it has given vouchers for only some of them, their ids.
+    #[prost(string, repeated, tag = "6")]
+    pub vouched_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Result of reading a chunk from the sources of a task.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2484,6 +2487,11 @@ pub struct UploadLimits {
     #[serde(default)]
     #[schema(required)]
     pub is_public_if_encrypted: bool,
+    /// All replicas check the `rules` of commits and compositions.
+    #[prost(bool, tag = "14")]
+    #[serde(default)]
+    #[schema(required)]
+    pub checks_commits: bool,
 }
 /// The quota of a file.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2639,6 +2647,11 @@ pub struct BegunUpload {
     #[serde(default)]
     #[schema(required)]
     pub wanted_copies: u32,
+    /// Nothing was recorded yet, so the commit needs `deferred`. Only if the request has `may_defer`.
+    #[prost(bool, tag = "6")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_deferred: bool,
 }
 /// The storage nodes for one chunk of an upload.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2727,7 +2740,7 @@ pub struct CommitUploadsRequest {
 }
 /// An upload to commit.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UploadCommit {
     #[prost(string, tag = "1")]
     #[serde(default)]
@@ -2752,6 +2765,57 @@ pub struct UploadCommit {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[serde(default)]
     pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Checked again before the file appears.
+    #[prost(message, optional, tag = "7")]
+    #[serde(default)]
+    pub rules: ::core::option::Option<WriteRules>,
+    /// Needed if the begin was deferred.
+    #[prost(message, optional, tag = "8")]
+    #[serde(default)]
+    pub deferred: ::core::option::Option<DeferredBegin>,
+}
+/// The rules that a write asks for. Each has a refusal of its own.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WriteRules {
+    /// `paths`: no name is both a file and a folder. `browser`: the write adds no such clash and no look-alike, and no name is empty,
+    /// `.` or `..`. `literal`: a new file does not get the name of a folder. Empty: any id.
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    pub names: ::prost::alloc::string::String,
+    /// The write replaces no encrypted file.
+    #[prost(bool, tag = "2")]
+    #[serde(default)]
+    pub spares_encrypted: bool,
+    /// Some id starts with this text, unless the caller may not see all that do.
+    #[prost(string, tag = "3")]
+    #[serde(default)]
+    pub required_folder: ::prost::alloc::string::String,
+    /// The files of its folder need no other keys than `known_keys`.
+    #[prost(bool, tag = "4")]
+    #[serde(default)]
+    pub compares_keys: bool,
+    /// Ids of the writer's keys. It encrypts with the first.
+    #[prost(string, repeated, tag = "5")]
+    #[serde(default)]
+    pub known_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A writer with a key gets a notice about another one, instead of a refusal.
+    #[prost(bool, tag = "6")]
+    #[serde(default)]
+    pub allows_other_key: bool,
+}
+/// A begin that the coordinator has only planned. It takes effect together with the commit.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeferredBegin {
+    /// As in the request that began it.
+    #[prost(message, optional, tag = "1")]
+    #[serde(default)]
+    pub upload: ::core::option::Option<NewUpload>,
+    /// As in the response.
+    #[prost(message, repeated, tag = "2")]
+    #[serde(default)]
+    pub chunks: ::prost::alloc::vec::Vec<ChunkTargets>,
 }
 /// Results of commits.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3069,6 +3133,14 @@ pub struct ComposeFileRequest {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[serde(default)]
     pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in a commit, if the limits have `checks_commits`.
+    #[prost(message, optional, tag = "15")]
+    #[serde(default)]
+    pub rules: ::core::option::Option<WriteRules>,
+    /// As in a commit, for the last source.
+    #[prost(message, optional, tag = "16")]
+    #[serde(default)]
+    pub deferred: ::core::option::Option<DeferredBegin>,
     /// Copy or move a file even if that makes it public, and move it even if its new policy protects it less.
     #[prost(bool, tag = "20")]
     #[serde(skip_serializing_if = "std::ops::Not::not")]

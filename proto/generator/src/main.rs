@@ -129,10 +129,16 @@ fn main() -> Result<(), Box<dyn Error>> {
         r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#,
     );
     for message in ["ComposeFileRequest", "UploadCommit"] {
-        builder = builder.field_attribute(
-            format!(".zephyrfs.coordinator.{message}.vouchers"),
-            r#"#[serde(skip_serializing_if = "Vec::is_empty")]"#,
-        );
+        for (field, is_unset) in [
+            ("vouchers", "Vec::is_empty"),
+            ("rules", "Option::is_none"),
+            ("deferred", "Option::is_none"),
+        ] {
+            builder = builder.field_attribute(
+                format!(".zephyrfs.coordinator.{message}.{field}"),
+                format!(r#"#[serde(skip_serializing_if = "{is_unset}")]"#),
+            );
+        }
     }
     for field in [
         "CreateInvitationRequest.away_for",
@@ -174,6 +180,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             "ChunkOnNode",
             "ComposeFileRequest",
             "FileSource",
+            "WriteRules",
             "PurgeVersionsRequest",
             "CreateInvitationRequest",
         ]

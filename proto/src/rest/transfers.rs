@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use super::NodeRecord;
 use crate::coordinator::{
-    BeginUploadsResponse, ChunkOnNode, FileRecord, IssueTicketsResponse, NewUpload, UploadLimits,
+    BeginUploadsResponse, ChunkOnNode, FileRecord, IssueTicketsResponse, NewUpload, UploadLimits, WriteRules,
 };
 
 /// An upload that begins only if its checks pass.
@@ -21,6 +21,18 @@ pub struct BeginCheckedUploadRequest {
     pub avoid_nodes: Vec<String>,
     #[serde(default)]
     pub checks: UploadChecks,
+    /// They take the place of `checks`, and a violation is an error.
+    #[serde(default)]
+    pub rules: Option<WriteRules>,
+    /// With `rules`: the hash that the file must have. If empty, it must not exist.
+    #[serde(default)]
+    pub current_hash: Option<String>,
+    /// Apply the rules and return the limits, but begin nothing. The upload needs only its `file_id`.
+    #[serde(default)]
+    pub without_begin: bool,
+    /// The client asks for vouchers, and can repeat the begin in its commit.
+    #[serde(default)]
+    pub may_defer: bool,
 }
 
 /// What a client would otherwise look up before an upload. A check that the coordinator does not know is an error.
@@ -39,6 +51,15 @@ pub struct UploadChecks {
     pub known_keys: Option<Vec<String>>,
 }
 
+impl WriteRules {
+    /// The value of `names` for an id that the user has spelled out.
+    pub const LITERAL: &str = "literal";
+    /// The value for the command line.
+    pub const PATHS: &str = "paths";
+    /// The value for the gateway's HTTP API and file manager.
+    pub const BROWSER: &str = "browser";
+}
+
 impl UploadChecks {
     /// Number of files that show whether a folder is encrypted. A single upload must not read a large folder.
     pub const KEY_SAMPLE: usize = 32;
@@ -55,9 +76,13 @@ pub struct BeginCheckedUploadResponse {
     /// Null unless all checks have passed.
     #[schema(required)]
     pub begun: Option<BeginUploadsResponse>,
-    /// Tickets to write the first chunk. Null if none are needed, or if the client must ask for them.
+    /// Tickets to write the first chunks. Null if none are needed, or if the client must ask for them.
     #[schema(required)]
     pub tickets: Option<ChunkTickets>,
+    /// What the rules permit, but the user should know.
+    #[serde(default)]
+    #[schema(required)]
+    pub notices: Vec<String>,
 }
 
 /// A file with all that is needed to read its first chunk.

@@ -17,8 +17,9 @@ use super::{Links, Process, SharedLinks};
 const MAX_CHANGES: usize = 1_000;
 /// Time for which reports wait for the first registration.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for which a chunk with a voucher is not reported. By then, its commit has usually recorded it.
-const VOUCHER_TIME: Duration = Duration::from_secs(1);
+/// A chunk with a voucher is reported after this time at the latest, and usually not before half of it. By then, its commit has
+/// recorded it, and the report needs no log entry.
+const VOUCHER_TIME: Duration = Duration::from_secs(6);
 
 /// Confirms chunks, removals and verifications.
 pub struct Confirmations(mpsc::Sender<Waiting>);
@@ -29,8 +30,8 @@ enum ChunkChange {
     Stored(wire::HeldChunk),
     /// What is left after the node has lost a whole copy or a shard.
     Reduced(wire::HeldChunk),
-    /// With the number of the registration during which it was stored.
-    Vouched(wire::HeldChunk, u64),
+    /// With the number of the registration during which it was stored, and the time.
+    Vouched(wire::HeldChunk, u64, Instant),
     Removed(String),
     Verified(wire::Verification),
     /// No change; it only ends the wait of those before it.
@@ -60,10 +61,10 @@ impl Confirmations {
     ) -> (Self, impl Future<Output = ()>) {
         let (sender, mut receiver) = mpsc::channel(MAX_CHANGES);
         let job = async move {
-            let mut waiting = Vec::new();
+            let mut waiting = Vec::<Waiting>::new();
             let mut limit = MAX_CHANGES;
             while !waiting.is_empty() || receiver.recv_many(&mut waiting, limit).await > 0 {
-                let deadline = Instant::now() + VOUCHER_TIME;
+                let deadline = vouched_at(&waiting[0]).unwrap_or_else(Instant::now) + VOUCHER_TIME;
                 let mut checked = 0;
                 while waiting.len() < limit && are_vouched(&waiting[checked..]) {
                     checked = waiting.len();
@@ -72,7 +73,7 @@ impl Confirmations {
                         break;
                     }
                 }
-                let batch = waiting.drain(..limit.min(waiting.len())).collect();
+                let batch = waiting.drain(..limit.min(due_count(&waiting, limit))).collect();
                 let answered =
                     panics::isolate(answer(node_id(), &links.get(), process.as_deref(), batch)).await;
                 // A panic has been logged.
@@ -112,7 +113,8 @@ impl Confirmations {
         chunk: wire::HeldChunk,
         registration: u64,
     ) -> impl Future<Output = Result<(), Unconfirmed>> + use<> {
-        self.enqueue(ChunkChange::Vouched(chunk, registration)).await
+        self.enqueue(ChunkChange::Vouched(chunk, registration, Instant::now()))
+            .await
     }
 
     /// Waits until the coordinator has answered all earlier reports, including those that follow vouchers.
@@ -152,11 +154,28 @@ impl Confirmations {
     }
 }
 
+const fn vouched_at((change, _): &Waiting) -> Option<Instant> {
+    match change {
+        ChunkChange::Vouched(_, _, at) => Some(*at),
+        _ => None,
+    }
+}
+
 /// Returns true if no client waits for any of these changes.
 fn are_vouched(changes: &[Waiting]) -> bool {
-    changes
-        .iter()
-        .all(|(change, _)| matches!(change, ChunkChange::Vouched(..)))
+    changes.iter().all(|change| vouched_at(change).is_some())
+}
+
+/// Returns the number of changes to report now. The latest vouchers stay behind, because their commits are still on the way.
+fn due_count(changes: &[Waiting], limit: usize) -> usize {
+    let is_due = |change: &Waiting| vouched_at(change).is_none_or(|at| at.elapsed() >= VOUCHER_TIME / 2);
+    let due = changes.iter().rposition(is_due).map_or(1, |last| last + 1);
+    // A full queue must not be sent in tiny pieces.
+    if changes.len() >= limit {
+        due.max(limit / 2)
+    } else {
+        due
+    }
 }
 
 /// Reports a batch, or returns it if it has to be split.
@@ -180,8 +199,11 @@ async fn answer(
                 latest.insert(&chunk.chunk_id, Some(chunk));
             }
             // Otherwise its disk may be gone. The inventory after a registration covers it.
-            ChunkChange::Vouched(chunk, registration) => {
+            ChunkChange::Vouched(chunk, registration, _) => {
                 if process.is_none_or(|process| process.registration() == *registration) {
+                    if !report.has_vouched {
+                        report.vouched_ids.push(chunk.chunk_id.clone());
+                    }
                     latest.insert(&chunk.chunk_id, Some(chunk));
                 }
             }

@@ -40,6 +40,16 @@ pub enum Cause {
     CertificateExpired,
     /// The storage nodes stayed busy until the timeout.
     NodesBusy,
+    /// A write would make one name both a file and a folder.
+    NameTaken,
+    /// A new name differs from a stored one only in the Unicode form of its accents.
+    LookAlike,
+    /// Plain content would replace an encrypted file.
+    FileEncrypted,
+    /// A file would join some that need a key which its writer lacks.
+    OtherKey,
+    /// The folder that a write demands does not exist.
+    NoFolder,
 }
 
 impl Cause {
@@ -79,7 +89,20 @@ impl Cause {
             "nodes full" => Some(Self::NodesFull),
             "chunk being deleted" => Some(Self::ChunkBeingDeleted),
             "too old" => Some(Self::WatchTooOld),
+            "name taken" => Some(Self::NameTaken),
+            "look-alike" => Some(Self::LookAlike),
+            "file encrypted" => Some(Self::FileEncrypted),
+            "other key" => Some(Self::OtherKey),
+            "no folder" => Some(Self::NoFolder),
             _ => None,
         }
+    }
+
+    /// Returns true if one of the rules that a write has asked for refuses it.
+    pub const fn is_rule(self) -> bool {
+        matches!(
+            self,
+            Self::NameTaken | Self::LookAlike | Self::FileEncrypted | Self::OtherKey | Self::NoFolder
+        )
     }
 }

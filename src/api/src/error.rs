@@ -3,7 +3,7 @@
 use axum::http::StatusCode;
 use tonic::Code;
 use zephyrfs_core::Rejection;
-use zephyrfs_service::ServiceError;
+use zephyrfs_service::{NameRefusal, ServiceError};
 
 /// Status of an error in both APIs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +49,7 @@ const fn retryable(grpc: Code, http: StatusCode, text: &'static str) -> ErrorSta
 /// Returns the status of an error.
 pub const fn error_status(error: &ServiceError) -> ErrorStatus {
     match error {
-        ServiceError::Invalid(_) => {
+        ServiceError::Invalid(_) | ServiceError::Name(NameRefusal::Special) => {
             failure(Code::InvalidArgument, StatusCode::BAD_REQUEST, "invalid request")
         }
         ServiceError::TooLarge(_) => failure(
@@ -110,6 +110,17 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
             StatusCode::CONFLICT,
             "encryption required",
         ),
+        ServiceError::Name(NameRefusal::BelowFile { .. } | NameRefusal::IsFolder { .. }) => {
+            failure(Code::FailedPrecondition, StatusCode::CONFLICT, "name taken")
+        }
+        ServiceError::Name(NameRefusal::LookAlike { .. }) => {
+            failure(Code::FailedPrecondition, StatusCode::CONFLICT, "look-alike")
+        }
+        ServiceError::FileEncrypted { .. } => {
+            failure(Code::FailedPrecondition, StatusCode::CONFLICT, "file encrypted")
+        }
+        ServiceError::OtherKey { .. } => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "other key"),
+        ServiceError::NoFolder { .. } => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "no folder"),
         ServiceError::ClusterRefused { .. } => {
             domain_error(Code::FailedPrecondition, StatusCode::CONFLICT, "refused")
         }

@@ -7,13 +7,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use zephyrfs_api_client::{Api, ClientError, Endpoints, NodeClient, Replicas, Token};
 use zephyrfs_cipher::EncryptionKey;
-use zephyrfs_proto::coordinator::{FileAttributes, FileRecord, GetFileInfoResponse};
-use zephyrfs_proto::rest::UploadChecks;
+use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
 
 pub use crate::catalog::rules::encryption::is_encrypted;
 pub use crate::catalog::rules::moves::{MoveRules, Placement};
@@ -28,9 +26,10 @@ use crate::get::reader::{ChunkOwner, Reader};
 pub use crate::get::to_stream::VerifiedBytes;
 pub use crate::put::chunker::{MAX_BODY_FILE, Schedule};
 pub use crate::put::renewal::renewal_interval;
-pub use crate::put::small::MAX_SMALL_FILE;
-pub use crate::put::stream::{Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamWriter};
-use crate::report::Outcome;
+pub use crate::put::stream::{
+    Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamTarget, StreamWriter,
+};
+pub use crate::put::writer::MAX_SMALL_FILE;
 use crate::transfer::Transfer;
 use crate::transfer::files::{Files, Proxied};
 use crate::transfer::shortcuts::FirstChunk;
@@ -154,31 +153,13 @@ impl Caller {
     }
 
     /// Prepares to write a file, or the entry of a folder.
-    pub async fn writer(
-        &self,
-        id: &str,
-        attributes: Option<FileAttributes>,
-        budget: &Budget,
-    ) -> Result<StreamWriter, ClientError> {
-        Box::pin(StreamWriter::for_proxy(&self.files, id, attributes, budget)).await
+    pub fn writer(&self, target: StreamTarget, budget: &Budget) -> Result<StreamWriter, ClientError> {
+        StreamWriter::for_proxy(&self.files, target, budget)
     }
 
-    /// Stores a small body with two requests to the coordinator, if the checks pass. Otherwise it changes nothing, and returns
-    /// `None`: make the lookups then, and use [`Self::writer`].
-    pub async fn store_small(
-        &self,
-        id: &str,
-        content: Bytes,
-        attributes: Option<FileAttributes>,
-        ending: Ending,
-        checks: UploadChecks,
-        budget: &Budget,
-    ) -> Result<Option<Outcome>, ClientError> {
-        Box::pin(
-            self.files
-                .store_small_body(id, content, attributes, ending, checks, budget),
-        )
-        .await
+    /// See [`Files::stored_spelling`].
+    pub async fn stored_spelling(&self, path: &str) -> Result<String, ClientError> {
+        self.files.stored_spelling(path).await
     }
 
     /// Looks up a file, and prepares the next [read](Self::read) of its first chunk.

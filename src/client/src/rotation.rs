@@ -172,7 +172,7 @@ impl Rotation<'_> {
         parts: &mut Parts<'_>,
     ) -> Result<(), ClientError> {
         let old_key = self.files.keys.for_reading(&file.file_hash)?;
-        let limits = &self.writer.limits;
+        let limits = &self.writer.limits();
         // With the same chunk size, the next `put` of the local file finds it unchanged.
         let largest_chunk = layout.stored_chunks().map(|(_, size)| size).max().unwrap_or(0);
         let chunk_size = content_size(old_key, largest_chunk).min(limits.max_chunk_size.unsigned_abs());

@@ -144,6 +144,7 @@ impl Failure {
     /// Converts the error of a transfer, in whose course the SDK makes requests of its own.
     pub(crate) fn of_transfer(error: ClientError) -> Self {
         match error.status() {
+            _ if error.cause().is_some_and(Cause::is_rule) => error.into(),
             // These are not about the client's file: an upload has ended or lacks copies. Clients must try again.
             Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT) => Code::ServiceUnavailable.with(error),
             _ => error.into(),
@@ -281,6 +282,8 @@ impl From<ClientError> for Failure {
 
 fn code_of_rejection(status: StatusCode, cause: Option<Cause>) -> Code {
     match status.as_u16() {
+        _ if cause == Some(Cause::FileEncrypted) => Code::InvalidObjectState,
+        _ if cause == Some(Cause::NoFolder) => Code::NoSuchBucket,
         401 => Code::Unauthenticated,
         403 => Code::AccessDenied,
         404 => Code::NoSuchKey,

@@ -28,7 +28,7 @@ pub use access::{
 pub use backups::dump_file;
 pub use base::{
     Caller, ChunkDescription, Credential, DEFAULT_TIMEOUT, IdSource, Identity, InvalidField, Limits,
-    ListPage, NodeProcess, PageQuery, Reach, RequestContext, Scope, ServiceError, Settings,
+    ListPage, NameRefusal, NodeProcess, PageQuery, Reach, RequestContext, Scope, ServiceError, Settings,
 };
 pub use cluster::{Cluster, DatabaseStats, HousekeepingResult};
 pub use copies::{

@@ -27,6 +27,7 @@ mod streams;
 mod summary;
 mod transfers;
 mod trees;
+mod write_rules;
 mod wrong_facts;
 mod wrong_ports;
 

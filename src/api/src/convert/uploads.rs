@@ -65,6 +65,7 @@ impl Convert<FileResults<BegunUpload>> for wire::BeginUploadsResponse {
                     upload_id: value.upload_id,
                     copies: value.copies,
                     wanted_copies: value.wanted_copies,
+                    is_deferred: value.is_deferred,
                     chunks: value
                         .chunks
                         .into_iter()
@@ -104,7 +105,7 @@ impl Convert<FileResults<FileOutcome>> for wire::CommitUploadsResponse {
 }
 
 fields!(limits: UploadLimits => {
-    max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length, requires_encryption, quota,
+    max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length, requires_encryption, quota, checks_commits,
     can_compose: true,
     can_keep_attributes: true,
     takes_vouchers: true,

@@ -522,6 +522,7 @@ impl CoordinatorService for Handlers {
                 removed,
                 verifications,
                 has_vouched,
+                vouched_ids,
             },
         ) = accept(request)?;
         let recorded_removals = !removed.is_empty();
@@ -530,6 +531,7 @@ impl CoordinatorService for Handlers {
             removed,
             verifications,
             has_vouched,
+            vouched_ids,
         };
         let response: Response<wire::ReportChunksResponse> =
             respond_or_reject(self.service.copies.report_changes(node_id, report, context).await)?;

@@ -277,7 +277,9 @@ async fn put_input(
     if args.delete {
         return Err(nothing_to_mirror());
     }
-    let options = args.store_options();
+    let mut options = args.store_options();
+    options.refuse_name_of_folder = args.id.is_some();
+    options.refuse_name_clash = args.id.is_none();
     let store = async |files: Files| -> Result<Report, CliError> {
         let files = files
             .with_forwarding(args.forwarding)
@@ -287,11 +289,6 @@ async fn put_input(
             let local = spool(input).await?;
             return Ok(files.store(local, &options).await?);
         };
-        if args.id.is_some() {
-            files.refuse_name_of_folder(id).await?;
-        } else {
-            files.check_name(id).await?;
-        }
         let storing = input.read(async |content| Box::pin(files.put_stream(id, content, &options)).await);
         Ok(storing.await??)
     };

@@ -13,7 +13,7 @@ use crate::content::boundaries::SPREAD;
 use crate::content::budget::SEGMENT_IN_MEMORY;
 
 /// The first chunks of every schedule have this size, so that all sources share the copies of most files.
-pub(crate) const USUAL_CHUNK: u64 = 4 << 20;
+const USUAL_CHUNK: u64 = 4 << 20;
 
 /// The chunks of a file double up to `max_size` while it has more than `max_count` of them.
 struct FileStep {
@@ -174,7 +174,12 @@ impl Chunker {
             }
             Schedule::Body { offset } if offset.saturating_add(self.bytes) < LARGE_BODY => Cut {
                 chunk_size: self.chosen_or(USUAL_CHUNK),
-                segment_size: 8 << 20,
+                // The first one is short, so that sending begins early. Each costs a log entry.
+                segment_size: if self.bytes == 0 {
+                    8 << 20
+                } else {
+                    SEGMENT_IN_MEMORY
+                },
             },
             Schedule::Body { .. } => Cut {
                 chunk_size: self.chosen_or(16 << 20),

@@ -34,8 +34,6 @@ pub(crate) struct HashedFile {
     pub(crate) name: String,
     pub(crate) size: u64,
     pub(crate) hash: String,
-    /// Hash of the content, or of a stream up to the end of this segment. Zero with encryption, where a seal takes its place.
-    pub(crate) plain_hash: blake3::Hash,
     pub(crate) attributes: Option<FileAttributes>,
     pub(crate) chunks: Arc<[Chunk]>,
     /// The offset at which the content of each chunk ends.
@@ -83,6 +81,26 @@ impl HashedFile {
         Ok(Self::new(file, content, None, format.key))
     }
 
+    /// Returns the same content in smaller chunks.
+    pub(crate) async fn cut_again(&self, chunk_size: u64) -> Result<Self, ClientError> {
+        let old = self.clone();
+        blocking(move || {
+            let file = LocalFile {
+                path: old.path,
+                source: old.source,
+                id: Some(old.id).filter(|id| *id != old.hash),
+                size: old.size,
+            };
+            let new = Self::read(file, ChunkFormat::fixed(chunk_size, old.key.as_ref()))?;
+            Ok(Self {
+                name: old.name,
+                attributes: old.attributes,
+                ..new
+            })
+        })
+        .await?
+    }
+
     pub(crate) fn with_source(self, source: Source) -> Self {
         Self { source, ..self }
     }
@@ -113,7 +131,6 @@ impl HashedFile {
             name,
             size: content.size,
             hash,
-            plain_hash: content.hash,
             attributes,
             chunks: content.chunks.into(),
         }

@@ -3,13 +3,13 @@
 pub(crate) mod chunker;
 pub(crate) mod content;
 mod deliveries;
+mod opening;
 pub(crate) mod options;
 pub(crate) mod parts;
 pub(crate) mod renewal;
 pub(crate) mod requests;
 mod retry;
 mod sender;
-pub(crate) mod small;
 pub(crate) mod source;
 pub(crate) mod stream;
 pub(crate) mod upload;

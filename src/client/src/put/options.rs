@@ -35,6 +35,8 @@ pub struct StoreOptions {
     pub allow_other_key: bool,
     /// Change nothing if a single file would get the name of a stored folder, even if its id is [literal](crate::LocalFiles::with_literal_id).
     pub refuse_name_of_folder: bool,
+    /// Refuse a [stream](crate::Files::put_stream) whose file would have the name of a stored folder, or be below a stored file.
+    pub refuse_name_clash: bool,
     /// Media type of the files.
     pub content_type: Option<String>,
     /// Values to store with each file.

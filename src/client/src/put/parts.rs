@@ -5,7 +5,7 @@
 //! them. At the end, one request turns them into the file.
 
 use tokio::time::sleep;
-use zephyrfs_api_client::{ClientError, StatusCode};
+use zephyrfs_api_client::{Cause, ClientError, StatusCode};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource, NewUpload};
 use zephyrfs_runtime::panics::blocking;
 
@@ -63,7 +63,7 @@ impl<'w> Parts<'w> {
             writer,
             file_id,
             parts: Vec::new(),
-            renewal: Renewal::new(&writer.limits),
+            renewal: Renewal::new(&writer.limits()),
         }
     }
 
@@ -99,9 +99,9 @@ impl<'w> Parts<'w> {
             part: name.clone(),
             ..join_request(self.writer, self.file_id, &self.parts[first_joined..])
         };
-        let new_chunks = segment.chunks.to_vec();
-        self.join(Upload::new(self.writer, segment), request, false)
-            .await?;
+        let upload = self.begin(segment).await?;
+        let new_chunks = upload.file.chunks.to_vec();
+        self.join(upload, request, false).await?;
 
         let joined = self.parts.drain(first_joined..);
         let chunks = joined.flat_map(|part| part.chunks).chain(new_chunks).collect();
@@ -120,17 +120,7 @@ impl<'w> Parts<'w> {
         hash: blake3::Hash,
         ending: Ending,
     ) -> Result<Outcome, ClientError> {
-        self.finish_with(Upload::new(self.writer, segment), hash, ending)
-            .await
-    }
-
-    /// Like [`Self::finish`], for a segment whose upload may have begun.
-    pub(crate) async fn finish_with(
-        &mut self,
-        segment: Upload<'w>,
-        hash: blake3::Hash,
-        ending: Ending,
-    ) -> Result<Outcome, ClientError> {
+        let segment = self.begin(segment).await?;
         let earlier_chunks = self.parts.iter().flat_map(|part| &part.chunks);
         let all_chunks = earlier_chunks.chain(segment.file.chunks.iter());
         let request = ComposeFileRequest {
@@ -145,6 +135,7 @@ impl<'w> Parts<'w> {
             merge_metadata: ending.merges_metadata,
             // A stream has no mode or time of its own.
             keep_attributes: true,
+            rules: self.writer.rules_of_commit(),
             ..join_request(self.writer, self.file_id, &self.parts)
         };
         let outcome = self.join(segment, request, true).await?;
@@ -157,6 +148,15 @@ impl<'w> Parts<'w> {
         for part in &self.parts {
             self.writer.request_abort(self.file_id, &part.upload_id()).await;
         }
+    }
+
+    async fn begin(&self, segment: HashedFile) -> Result<Upload<'w>, ClientError> {
+        let mut upload = Upload::new(self.writer, segment);
+        // Two streams may have equal segments, and the first one to join its segment would end the upload of the other.
+        upload.set_apart();
+        upload.ask_for_vouchers();
+        upload.begin().await?;
+        Ok(upload)
     }
 
     /// Uploads a segment, and sends the request with it as the last source. This takes the place of the upload's commit.
@@ -179,11 +179,11 @@ impl<'w> Parts<'w> {
         mut request: ComposeFileRequest,
         is_last: bool,
     ) -> Result<Outcome, ClientError> {
-        upload.ask_for_vouchers();
-        self.send(upload).await?;
+        self.keep_alive(upload.send()).await??;
         let mut recommits = 0;
         loop {
             request.vouchers = upload.vouchers();
+            request.deferred = upload.deferred();
             request.sources.push(FileSource {
                 receipts: upload.receipts(),
                 ..source(self.file_id, upload.plan.upload_id.clone())
@@ -202,15 +202,6 @@ impl<'w> Parts<'w> {
         }
     }
 
-    async fn send(&mut self, upload: &mut Upload<'w>) -> Result<(), ClientError> {
-        if upload.plan.upload_id.is_empty() {
-            // Two streams may have equal segments, and the first one to join its segment would end the upload of the other.
-            upload.set_apart();
-            upload.begin().await?;
-        }
-        self.keep_alive(upload.send()).await?
-    }
-
     /// Replaces the copies that the parts have lost since they were sent. The content is gone from here, so it is read back.
     async fn heal(&mut self, last_segment: &HashedFile) -> Result<(), ClientError> {
         let weak_chunks = self.find_weak_chunks(last_segment).await?;
@@ -219,10 +210,12 @@ impl<'w> Parts<'w> {
                 .keep_alive(read_back(self.writer, self.file_id, weak))
                 .await??;
             let mut upload = Upload::new(self.writer, segment);
-            let sent = self.send(&mut upload).await;
+            upload.set_apart();
+            upload.begin().await?;
+            let sent = self.keep_alive(upload.send()).await;
             // The part has the same chunk, so the new copies stay.
             upload.abort().await;
-            sent?;
+            sent??;
         }
         Ok(())
     }
@@ -260,6 +253,7 @@ impl<'w> Parts<'w> {
 /// Returns true if a composition may have been refused because it lacks copies or receipts.
 fn may_lack_copies(error: &ClientError) -> bool {
     matches!(error.status(), Some(StatusCode::CONFLICT | StatusCode::FORBIDDEN))
+        && !error.cause().is_some_and(Cause::is_rule)
 }
 
 fn source(file_id: &str, upload_id: String) -> FileSource {

@@ -39,10 +39,10 @@ pub(crate) enum Commit {
 }
 
 /// The answers to one request, in the order of its files.
-struct Answers<T> {
-    results: Vec<Result<T, Refusal>>,
-    url: String,
-    follows_unknown_outcome: bool,
+pub(super) struct Answers<T> {
+    pub(super) results: Vec<Result<T, Refusal>>,
+    pub(super) url: String,
+    pub(super) follows_unknown_outcome: bool,
 }
 
 pub(crate) fn describe_chunks(chunks: &[Chunk]) -> Vec<UploadChunk> {
@@ -64,6 +64,7 @@ pub(crate) fn plans_of(response: BeginUploadsResponse) -> Vec<Result<Plan, Refus
             upload_id: result.upload_id,
             copies: (result.copies as usize).max(1),
             wanted_copies: result.wanted_copies as usize,
+            is_deferred: result.is_deferred,
             chunks: result.chunks,
             addresses: Arc::clone(&addresses),
         }),
@@ -79,8 +80,8 @@ pub(crate) fn only<T>(mut results: Vec<Result<T, ClientError>>) -> Result<T, Cli
 impl Writer {
     /// Returns the number of files at the start of a list that fit in one request; at least one.
     pub(crate) fn fitting<'f>(&self, files: impl Iterator<Item = &'f HashedFile>) -> usize {
-        let max_files = self.limits.max_files.unsigned_abs() as usize;
-        let max_chunks = self.limits.max_chunks.unsigned_abs() as usize;
+        let max_files = self.limits().max_files.unsigned_abs() as usize;
+        let max_chunks = self.limits().max_chunks.unsigned_abs() as usize;
         let max_bytes = REQUEST_BYTES.min(max_chunks.saturating_mul(CHUNK_BYTES));
         let mut bytes = 0;
         let mut count = 0;
@@ -211,7 +212,7 @@ impl Writer {
     }
 
     /// Sends a request for `count` files, and repeats it for those with a temporary refusal. `ask` gets their positions.
-    async fn ask_until_settled<T, A>(
+    pub(super) async fn ask_until_settled<T, A>(
         &self,
         count: usize,
         ask: impl Fn(&[usize]) -> A,
@@ -236,7 +237,8 @@ impl Writer {
             let results = match answers.and_then(|answers| answers.one_for_each(asked.len())) {
                 Ok(results) => results,
                 Err(error) => {
-                    settled.extend(asked.into_iter().map(|at| (at, Err(error.duplicate()))));
+                    settled.extend(asked.iter().skip(1).map(|at| (*at, Err(error.duplicate()))));
+                    settled.insert(asked[0], Err(error));
                     break;
                 }
             };

@@ -41,6 +41,8 @@ const MIN_SLOW_TIME: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Plan {
     pub(crate) upload_id: String,
+    /// The coordinator has recorded nothing, so the commit has to repeat the begin.
+    pub(crate) is_deferred: bool,
     /// Number of nodes that must have each chunk.
     pub(crate) copies: usize,
     /// Number of copies that the file should have; 0 if the coordinator does not say it.
@@ -137,6 +139,8 @@ pub(crate) struct Round<'r> {
 
 pub(crate) enum RoundResult {
     Complete,
+    /// A node should forward a chunk, and gets its tickets only if the begin is not deferred.
+    NeedsRecord,
     /// At least one chunk has too few copies.
     Short {
         fewest_copies: usize,
@@ -237,6 +241,10 @@ impl<'r> Round<'r> {
             return Ok(RoundResult::Complete);
         }
 
+        if self.plan.is_deferred && self.writer.forwards.load(Ordering::Relaxed) {
+            return Ok(RoundResult::NeedsRecord);
+        }
+
         let mut backoff = self.failed_nodes.backoff.lock().await;
         let has_tried_all =
             self.is_last_resort && !needs_other_nodes(failed_before, self.failed_nodes.count());
@@ -321,6 +329,10 @@ impl<'r> Round<'r> {
                 });
             }
             route = Box::pin(self.route(&chunk, &nodes)).await;
+            if route.is_some() && self.plan.is_deferred {
+                self.writer.forwards.store(true, Ordering::Relaxed);
+                return Ok(SentChunk::default());
+            }
         }
 
         let began = Instant::now();

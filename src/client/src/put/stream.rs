@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use zephyrfs_api_client::{ClientError, SpoolError};
 use zephyrfs_cipher::FRAME;
-use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits};
+use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits, WriteRules};
 use zephyrfs_runtime::panics::blocking;
 
 use super::chunker::{Chunker, Schedule};
@@ -108,6 +108,19 @@ pub struct StoredStream {
     pub hash: blake3::Hash,
 }
 
+/// The file that a stream is written to, and what the coordinator checks before any content is sent.
+#[derive(Debug, Clone, Default)]
+pub struct StreamTarget {
+    /// Its id.
+    pub id: String,
+    /// The kind, the mode and the time, if they are known.
+    pub attributes: Option<FileAttributes>,
+    /// The rules of the interface.
+    pub rules: WriteRules,
+    /// The same as in the [`Ending`].
+    pub condition: Condition,
+}
+
 /// Stores one stream.
 pub struct StreamWriter {
     pub(crate) writer: Writer,
@@ -129,32 +142,44 @@ struct HashedSegment {
 
 impl StreamWriter {
     /// Prepares to write a file for the caller of a proxy, or the entry of a folder.
-    pub(crate) async fn for_proxy(
+    pub(crate) fn for_proxy(
         files: &Files,
-        id: &str,
-        attributes: Option<FileAttributes>,
+        target: StreamTarget,
         budget: &Budget,
     ) -> Result<Self, ClientError> {
         let mut files = files.clone();
-        if attributes
+        if target
+            .attributes
             .as_ref()
             .is_some_and(|attributes| attributes.kind == "folder")
         {
             // The entry of a folder has no content to protect.
             files = files.with_encryption(Vec::new());
         }
-        let writer = Writer::new(&files, &StoreOptions::default(), Some(id)).await?;
+        let mut writer = Writer::before_limits(&files, &StoreOptions::default())?;
+        writer.rules = Some(target.rules);
+        writer.current_hash = target.condition.into_field();
         Ok(Self {
             writer,
-            id: id.to_owned(),
+            id: target.id,
             budget: budget.clone(),
-            attributes,
+            attributes: target.attributes,
         })
     }
 
-    /// Returns the limits for this file, with its quota.
-    pub const fn limits(&self) -> &UploadLimits {
-        &self.writer.limits
+    /// Has the coordinator apply the rules and the condition now. Without this, the first segment is read before, and must be the
+    /// only one.
+    ///
+    /// # Errors
+    /// The refusal, or the error of the request.
+    pub async fn check(&self) -> Result<(), ClientError> {
+        let rules = self.writer.rules.clone().unwrap_or_default();
+        self.writer.check(&self.id, rules).await
+    }
+
+    /// Returns the limits for this file, with its quota. They are generous until the coordinator has been asked.
+    pub fn limits(&self) -> UploadLimits {
+        self.writer.limits()
     }
 
     /// Stores all that a source yields. Calls `on_durable` with the size of each segment that the nodes have.
@@ -208,7 +233,7 @@ impl StreamWriter {
         schedule: Schedule,
         ready: mpsc::Sender<Result<HashedSegment, S::Error>>,
     ) {
-        let mut chunker = Chunker::new(schedule, self.writer.options.chunk_size, self.limits());
+        let mut chunker = Chunker::new(schedule, self.writer.options.chunk_size, &self.limits());
         let mut stream_hasher = Box::<blake3::Hasher>::default();
         let mut open_chunk = Vec::new();
         while let Ok(slot) = ready.reserve().await {

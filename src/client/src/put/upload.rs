@@ -5,11 +5,12 @@
 use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
 use std::future::pending;
+use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use zephyrfs_api_client::ClientError;
-use zephyrfs_proto::coordinator::{NewUpload, UploadCommit};
+use zephyrfs_proto::coordinator::{DeferredBegin, NewUpload, UploadCommit};
 use zephyrfs_tls::Voucher;
 
 use super::content::HashedFile;
@@ -25,9 +26,6 @@ pub(crate) const MAX_RECOMMITS: usize = 4;
 
 /// Times in a row that an upload begins again because it gets no tickets.
 const MAX_RESTARTS: usize = 5;
-
-/// Most chunks of an upload with vouchers. A longer one would not be committed before the nodes report anyway.
-const MAX_VOUCHED_CHUNKS: usize = 4;
 
 /// A file on its way to the nodes.
 pub(crate) struct Upload<'w> {
@@ -57,15 +55,6 @@ impl<'w> Upload<'w> {
         }
     }
 
-    /// Returns an upload that was begun with this nonce.
-    pub(crate) fn begun(writer: &'w Writer, file: HashedFile, plan: Plan, nonce: Option<String>) -> Self {
-        Self {
-            plan,
-            nonce,
-            ..Self::new(writer, file)
-        }
-    }
-
     /// Makes this an upload of its own, which no equal one can end, and no later call can resume.
     pub(crate) fn set_apart(&mut self) {
         if self.nonce.is_none() {
@@ -80,8 +69,7 @@ impl<'w> Upload<'w> {
 
     /// Lets the commit carry the nodes' reports. That saves work if the commit follows the transfer at once.
     pub(crate) fn ask_for_vouchers(&mut self) {
-        let is_worthwhile = self.file.chunks.len() <= MAX_VOUCHED_CHUNKS;
-        self.vouchers = is_worthwhile.then(Mutex::default);
+        self.vouchers = Some(Mutex::default());
     }
 
     /// Returns the vouchers for the commit.
@@ -111,11 +99,34 @@ impl<'w> Upload<'w> {
         results
     }
 
+    /// Begins an upload by itself. If it has asked for vouchers, the coordinator may defer that until the commit.
     pub(crate) async fn begin(&mut self) -> Result<(), ClientError> {
-        only(Self::begin_all(self.writer, std::slice::from_mut(self)).await)
+        let writer = self.writer;
+        let may_defer = self.vouchers.is_some() && !writer.forwards.load(Ordering::Relaxed);
+        let knew_limits = writer.knows_limits();
+        let mut plan = writer.request_first_plan(self.description(), may_defer).await;
+        let max_chunk_size = writer.limits().max_chunk_size.unsigned_abs();
+        if plan.is_err() && !knew_limits && self.file.size > max_chunk_size {
+            self.file = self.file.cut_again(max_chunk_size).await?;
+            plan = writer.request_first_plan(self.description(), may_defer).await;
+        }
+        self.plan = plan?;
+        let copies: usize = self.plan.chunks.iter().map(|chunk| chunk.assigned.len()).sum();
+        if copies > Voucher::MAX_PER_COMMIT {
+            self.vouchers = None;
+        }
+        Ok(())
     }
 
-    /// Returns a new plan without certain nodes. That also renews the upload, or begins it again if it has ended.
+    /// Returns what the commit has to repeat of the begin.
+    pub(crate) fn deferred(&self) -> Option<DeferredBegin> {
+        self.plan.is_deferred.then(|| DeferredBegin {
+            upload: Some(self.description()),
+            chunks: self.plan.chunks.clone(),
+        })
+    }
+
+    /// Returns a new plan without certain nodes. That also renews the upload, or begins it if it has ended or was deferred.
     async fn new_plan(&self, avoid: &[String]) -> Result<Plan, ClientError> {
         only(self.writer.request_plans(&[self.description()], avoid).await)
     }
@@ -148,13 +159,19 @@ impl<'w> Upload<'w> {
             }
             let (fewest_copies, may_improve) = match result {
                 Ok(RoundResult::Complete) => break,
+                Ok(RoundResult::NeedsRecord) => {
+                    self.plan = self.new_plan(&[]).await?;
+                    continue;
+                }
                 Ok(RoundResult::Short {
                     fewest_copies,
                     may_improve,
                 }) => (fewest_copies, may_improve),
                 Err(error) if has_lost_its_tickets(&error) && restarts < MAX_RESTARTS => {
                     restarts += 1;
-                    self.set_apart();
+                    if !self.plan.is_deferred {
+                        self.set_apart();
+                    }
                     self.plan = self.new_plan(&[]).await?;
                     continue;
                 }
@@ -231,7 +248,7 @@ impl<'w> Upload<'w> {
             is_last_resort,
         };
         // Each round follows a new plan, which has renewed the upload. So the end of a round may cancel a renewal.
-        let mut renewal = Renewal::new(&self.writer.limits);
+        let mut renewal = Renewal::new(&self.writer.limits());
         let renewing = renewal.during(pending::<Infallible>(), || self.renew());
         tokio::select! {
             biased;
@@ -243,11 +260,9 @@ impl<'w> Upload<'w> {
     /// Sends the copies that the coordinator has missed at a commit, and avoids the nodes that have not reported theirs.
     pub(crate) async fn send_again(&mut self) -> Result<(), ClientError> {
         self.writer.deliveries.forget(&self.file.chunks);
-        // A voucher can be outdated through no fault of its node. This time, the nodes report themselves.
-        let had_vouchers = self
-            .vouchers
-            .take()
-            .is_some_and(|all| !all.into_inner().is_empty());
+        // A voucher or a deferred plan can be outdated through no fault of its node. This time, the nodes report themselves.
+        let vouchers = self.vouchers.take().unwrap_or_default().into_inner();
+        let had_vouchers = self.plan.is_deferred || !vouchers.is_empty();
         self.plan = self.new_plan(&[]).await?;
         for chunk in &self.plan.chunks {
             if had_vouchers || chunk.stored.len() >= self.plan.copies {
@@ -270,6 +285,8 @@ impl<'w> Upload<'w> {
             vouchers: upload.vouchers(),
             copies: writer.requested_copies(),
             replaces: None,
+            rules: writer.rules_of_commit(),
+            deferred: upload.deferred(),
         };
         let commits: Vec<_> = uploads.iter().map(describe).collect();
         writer.request_commits(&commits).await
@@ -301,9 +318,9 @@ impl<'w> Upload<'w> {
         }
     }
 
-    /// Ends the upload, if it was begun. Its chunks become garbage, which a prompt retry can still use.
+    /// Ends the upload, if it was recorded. Its chunks become garbage, which a prompt retry can still use.
     pub(crate) async fn abort(&self) {
-        if !self.plan.upload_id.is_empty() {
+        if !self.plan.upload_id.is_empty() && !self.plan.is_deferred {
             self.writer
                 .request_abort(&self.file.id, &self.plan.upload_id)
                 .await;

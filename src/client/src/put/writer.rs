@@ -1,11 +1,12 @@
 //! The state that all uploads of one call share, and what the cluster allows them.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use zephyrfs_api_client::{ClientError, IdempotencyKey};
 use zephyrfs_cipher::EncryptionKey;
-use zephyrfs_proto::coordinator::UploadLimits;
+use zephyrfs_proto::coordinator::{UploadLimits, WriteRules};
 
 use super::deliveries::Deliveries;
 use super::options::StoreOptions;
@@ -16,13 +17,24 @@ use crate::report::{CopyCount, Report};
 use crate::transfer::Transfer;
 use crate::transfer::files::Files;
 
+/// Content up to this size is hashed before the coordinator is asked anything, so that one request can check and begin it.
+pub const MAX_SMALL_FILE: u64 = 1 << 20;
+
 /// Writes the files of one call.
 pub(crate) struct Writer {
     pub(crate) transfer: Transfer,
     pub(crate) options: StoreOptions,
     /// A plain upload is refused, and an encrypted one gets a notice, if the folder's files need a key that this writer lacks.
     pub(crate) compares_keys: bool,
-    pub(crate) limits: UploadLimits,
+    /// They apply to each file. `None` for the files of folders, which are compared with the stored ones beforehand.
+    pub(crate) rules: Option<WriteRules>,
+    /// The hash that the file must have when the write begins. Empty if it must not exist.
+    pub(crate) current_hash: Option<String>,
+    /// Set by the first response of the coordinator.
+    limits: OnceLock<UploadLimits>,
+    /// Nodes forward this writer's chunks, which they do only for a recorded upload.
+    pub(super) forwards: AtomicBool,
+    pub(super) notices: Mutex<Vec<String>>,
     /// Bytes that storage nodes have accepted.
     pub(crate) sent: AtomicU64,
     pub(super) deliveries: Deliveries,
@@ -37,26 +49,83 @@ impl Writer {
         options: &StoreOptions,
         id: Option<&str>,
     ) -> Result<Self, ClientError> {
-        Self::check_options(options)?;
-        let transfer = Transfer::new(files);
-        let limits = limits(&transfer, id).await?;
-        Ok(Self::with_limits(transfer, options, limits))
+        let writer = Self::before_limits(files, options)?;
+        writer.learn_limits(writer.transfer.api.upload_limits(id).await?)?;
+        Ok(writer)
     }
 
-    /// Returns a writer that can only describe uploads until it [gets the limits](Self::set_limits).
+    /// Returns a writer for one file, which gets the limits with its first request about that.
     pub(crate) fn before_limits(files: &Files, options: &StoreOptions) -> Result<Self, ClientError> {
         Self::check_options(options)?;
-        Ok(Self::with_limits(
-            Transfer::new(files),
+        let transfer = Transfer::new(files);
+        let key = transfer.files.keys.for_writing();
+        let mut options = options.clone();
+        let compares_keys = options.keep_encrypted;
+        options.keep_encrypted = compares_keys && key.is_none();
+        if let Some(chunk_size) = &mut options.chunk_size {
+            *chunk_size = content_size(key, MAX_CHUNK).min(*chunk_size);
+        }
+        Ok(Self {
+            transfer,
             options,
-            UploadLimits::default(),
-        ))
+            compares_keys,
+            rules: None,
+            current_hash: None,
+            limits: OnceLock::new(),
+            forwards: AtomicBool::new(false),
+            notices: Mutex::default(),
+            sent: AtomicU64::new(0),
+            deliveries: Deliveries::default(),
+            copies: Mutex::default(),
+        })
     }
 
-    /// Takes the limits as the coordinator has sent them.
-    pub(crate) fn set_limits(&mut self, limits: UploadLimits) -> Result<(), ClientError> {
-        self.limits = for_content(limits, self.key())?;
+    /// Takes the limits of a response, unless it has some already.
+    pub(super) fn learn_limits(&self, limits: UploadLimits) -> Result<(), ClientError> {
+        let limits = for_content(limits, self.key())?;
+        self.limits.get_or_init(|| limits);
         Ok(())
+    }
+
+    pub(crate) fn knows_limits(&self) -> bool {
+        self.limits.get().is_some()
+    }
+
+    /// Returns the limits. Until the coordinator has sent them, they permit any small file.
+    pub(crate) fn limits(&self) -> UploadLimits {
+        self.limits.get().copied().unwrap_or_else(|| UploadLimits {
+            max_file_size: i64::MAX,
+            max_chunk_size: MAX_CHUNK.cast_signed(),
+            max_chunks: i32::MAX.into(),
+            max_files: 1,
+            max_file_id_length: i64::MAX,
+            timeout_seconds: i32::MAX.into(),
+            ..UploadLimits::default()
+        })
+    }
+
+    /// Returns the rules that the options ask for, with these for names.
+    pub(crate) fn rules_with(&self, names: &str) -> WriteRules {
+        WriteRules {
+            names: names.to_owned(),
+            spares_encrypted: self.options.keep_encrypted,
+            compares_keys: self.compares_keys,
+            known_keys: self.transfer.files.keys.ids(),
+            allows_other_key: self.options.allow_other_key,
+            ..WriteRules::default()
+        }
+    }
+
+    /// Returns the rules for a commit. The keys of a folder are compared only once, because that reads many of its files.
+    pub(super) fn rules_of_commit(&self) -> Option<WriteRules> {
+        let rules = self.rules.clone().filter(|_| self.limits().checks_commits)?;
+        let rules = WriteRules {
+            compares_keys: false,
+            known_keys: Vec::new(),
+            allows_other_key: false,
+            ..rules
+        };
+        (rules != WriteRules::default()).then_some(rules)
     }
 
     fn check_options(options: &StoreOptions) -> Result<(), ClientError> {
@@ -75,33 +144,15 @@ impl Writer {
         Ok(())
     }
 
-    fn with_limits(transfer: Transfer, options: &StoreOptions, limits: UploadLimits) -> Self {
-        let key = transfer.files.keys.for_writing();
-        let mut options = options.clone();
-        let compares_keys = options.keep_encrypted;
-        options.keep_encrypted = compares_keys && key.is_none();
-        if let Some(chunk_size) = &mut options.chunk_size {
-            *chunk_size = content_size(key, MAX_CHUNK).min(*chunk_size);
-        }
-        Self {
-            transfer,
-            options,
-            compares_keys,
-            limits,
-            sent: AtomicU64::new(0),
-            deliveries: Deliveries::default(),
-            copies: Mutex::default(),
-        }
-    }
-
     pub(crate) fn record_copies(&self, count: CopyCount) {
         let mut worst = self.copies.lock();
         let both = worst.iter().copied().chain([count]);
         *worst = both.min_by_key(|count| (!count.is_short(), count.made));
     }
 
-    /// Adds the bytes and the copies of the uploads to their report.
+    /// Adds the bytes, the copies and the notices of the uploads to their report.
     pub(crate) fn sum_up(&self, report: &mut Report) {
+        report.notices.append(&mut self.notices.lock());
         report.sent = self.sent.load(Ordering::Relaxed);
         report.copies = *self.copies.lock();
     }

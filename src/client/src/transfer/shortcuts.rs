@@ -1,4 +1,4 @@
-//! Requests that do the work of several others. If one is refused, the separate requests find the reason.
+//! The lookup that also prepares the read of a file. If it is refused, the plain lookup finds the reason.
 
 use zephyrfs_api_client::api::ApiCall;
 use zephyrfs_api_client::{ClientError, StatusCode};
@@ -17,7 +17,7 @@ pub(crate) struct FirstChunk {
 
 impl Transfer {
     /// Returns `None` if the caller must take the long way. That also explains a refusal in the usual words.
-    pub(crate) async fn try_shortcut<T>(&self, call: ApiCall<'_, T>) -> Result<Option<T>, ClientError> {
+    async fn try_shortcut<T>(&self, call: ApiCall<'_, T>) -> Result<Option<T>, ClientError> {
         match self.files.nodes.timing(call.into_future()).await {
             Ok(response) => Ok(Some(response)),
             Err(error) if would_recur(&error) => Err(error),

@@ -66,7 +66,7 @@ pub use record_heartbeats::{Heartbeat, RecordHeartbeats};
 pub use record_inventory::{HeldChunk, RecordInventory, ReportOrder};
 pub use record_knowledge::RecordKnowledge;
 pub use record_verifications::{RecordVerifications, Verification};
-pub use register_file::{BeginUpload, ChunkPlan, RegisterFile, Repeat};
+pub use register_file::{BeginUpload, ChunkPlan, RegisterFile, Repeat, check_replaced};
 pub use register_node::RegisterNode;
 pub use release_chunks::ReleaseChunks;
 pub use renew_tasks::{RenewTasks, TaskRef};

@@ -25,6 +25,7 @@ use crate::view::{ReadSet, View};
 /// - A missing copy no longer counts, until the node reports it again.
 /// - An unknown chunk is kept until an operator approves its deletion: its file may be missing only because the state is
 ///   older than the chunk.
+/// - A vouched chunk without a row is garbage until its commit arrives. No older state can have had it from this upload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordInventory {
     /// Id of the node.
@@ -46,6 +47,9 @@ pub struct RecordInventory {
     /// The node has just checked the content of `held` against its hashes.
     #[serde(default, rename = "is_verified@15")]
     pub is_verified: bool,
+    /// Those of `held` that clients have just sent, and for which they have vouchers.
+    #[serde(default, rename = "vouched@17")]
+    pub vouched: BTreeSet<ChunkId>,
 }
 
 /// Position of a report among those of a node.
@@ -161,7 +165,11 @@ impl RecordInventory {
                 self.record_known(held, row, node, (view, context), &mut mutations, &mut counts);
             }
             if known.iter().all(Option::is_none) {
-                let row = self.quarantined_chunk(held, context);
+                let mut row = self.quarantined_chunk(held, context);
+                if self.vouched.contains(&held.chunk) {
+                    row.index = 0;
+                    row.unreferenced_since = Some(context.now);
+                }
                 mutations.push(Mutation::PutChunk(held.chunk.clone(), row));
                 counts.quarantined += 1;
             }
@@ -438,6 +446,7 @@ mod tests {
             quarantine: DAY,
             max_copies: 3,
             is_verified: false,
+            vouched: Default::default(),
             order: None,
             removed: Vec::new(),
         })

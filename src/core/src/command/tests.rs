@@ -147,6 +147,7 @@ fn report(world: &mut World, sequence: u64, last_removal: u64) -> Result<Respons
         quarantine: TASK_TIME,
         max_copies: 10,
         is_verified: false,
+        vouched: Default::default(),
         order: Some(ReportOrder {
             incarnation: "1".to_owned(),
             sequence,
@@ -224,6 +225,7 @@ fn copy_that_another_cluster_may_need_is_kept_and_replaces_no_other() {
             quarantine: TASK_TIME,
             max_copies: 10,
             is_verified: false,
+            vouched: Default::default(),
             order: None,
         };
         world.apply(Command::RecordInventory(inventory)).unwrap();
@@ -374,6 +376,7 @@ fn chunk_is_not_lost_before_a_returned_disk_is_listed() {
         quarantine: TASK_TIME,
         max_copies: 10,
         is_verified: false,
+        vouched: Default::default(),
         order: None,
     });
     let inventory = Command::ReviewDisks(ReviewDisks {
@@ -492,6 +495,7 @@ fn assigned_copy_from_an_earlier_version_may_be_a_lost_one() {
             quarantine: TASK_TIME,
             max_copies: 10,
             is_verified: false,
+            vouched: Default::default(),
             order: None,
         }))
         .unwrap();

@@ -135,7 +135,7 @@ golden!(commands, "command", Command {
         quarantine: Millis::from_seconds(86_400),
         max_copies: 10,
         removed: Vec::new(),
-        is_verified: false,
+        is_verified: false, vouched: Default::default(),
         order: None,
     }),
     Command::WriteOffNodes(_) => Command::WriteOffNodes(WriteOffNodes { nodes: vec![node("node-1")] }),
@@ -279,6 +279,49 @@ golden!(restores_of_earlier_names, "restore_17", ComposeFile {
         restores_earlier_name: true,
         begins_rename: Some(Box::new(zephyrfs_core::command::FolderRename { old: "a/".into(), new: "b/".into() })),
         ..ComposeFile::new(vec![Source::new("a".into())], "b".into(), Millis::new(3))
+    },
+});
+
+golden!(commits_with_their_begin, "deferred_17", ComposeFile {
+    ComposeFile { .. } => ComposeFile {
+        deferred: Some(Box::new(BeginUpload {
+            registration: RegisterFile {
+                file: "a".into(),
+                name: "a".to_owned(),
+                size: ByteSize::ZERO,
+                hash: "h".into(),
+                owner: None,
+                chunks: Vec::new(),
+                nodes: Vec::new(),
+                wanted: 3,
+                max_copies: 4,
+                task_time: Millis::new(5),
+                overwrites: false,
+                replaces: None,
+                repeats: Vec::new(),
+                keep_for: Millis::new(3),
+                author: Author::Trusted,
+            },
+            attributes: None,
+            avoid: Vec::new(),
+            copies: 0,
+            metadata: None,
+        })),
+        ..ComposeFile::new(vec![Source::new("a".into())], "b".into(), Millis::new(3))
+    },
+});
+
+golden!(reports_of_vouched_chunks, "vouched_17", RecordInventory {
+    RecordInventory { .. } => RecordInventory {
+        node: "n".into(),
+        held: vec![HeldChunk::whole("c".into(), "c".into(), ByteSize::new(1))],
+        missing: Vec::new(),
+        quarantine: Millis::new(2),
+        max_copies: 3,
+        removed: Vec::new(),
+        order: None,
+        is_verified: true,
+        vouched: ["c".into()].into(),
     },
 });
 
@@ -486,6 +529,7 @@ fn commands_with_content_of_version_7() {
             max_copies: 2,
             removed: vec![chunk_id()],
             is_verified: false,
+            vouched: Default::default(),
             order: Some(ReportOrder {
                 incarnation: "process".to_owned(),
                 sequence: 4,
@@ -562,6 +606,7 @@ fn commands_with_content_of_version_15() {
             max_copies: 2,
             removed: Vec::new(),
             is_verified: true,
+            vouched: Default::default(),
             order: None,
         }),
         Command::UpdateCluster(UpdateCluster::UpgradedWithoutBackup),

@@ -83,6 +83,15 @@ impl Conditions {
         self.if_match.is_some() || self.if_none_match.is_some() || self.if_unmodified_since.is_some()
     }
 
+    /// Returns true if a write must fail exactly when the file exists.
+    pub(super) fn forbids_file(&self) -> bool {
+        let forbids_all = self
+            .if_none_match
+            .as_ref()
+            .is_some_and(|etags| etags.0.trim() == "*");
+        forbids_all && !self.needs_file()
+    }
+
     /// Returns true if a write must fail when the file does not exist.
     pub(super) const fn needs_file(&self) -> bool {
         self.if_match.is_some()

@@ -75,7 +75,7 @@ pub(crate) struct Incoming {
     /// Set if the body has ended or failed before it was taken.
     end: Option<Result<Digests>>,
     /// Covers a body that was read as a whole.
-    _memory: Option<OwnedSemaphorePermit>,
+    memory: Option<OwnedSemaphorePermit>,
     /// Empty while `hashing` has them.
     hashers: Hashers,
     hashing: Option<JoinHandle<Hashers>>,
@@ -119,7 +119,7 @@ impl Incoming {
             unread: Bytes::new(),
             size: 0,
             end: None,
-            _memory: None,
+            memory: None,
             hashers: Hashers {
                 sha256: expected.sha256.as_ref().map(|_| Algorithm::Sha256.hasher()),
                 checksum: expected.algorithm.map(Algorithm::hasher),
@@ -145,11 +145,17 @@ impl Incoming {
         self
     }
 
-    /// Returns a small body that arrives at once and passes its checks. [`Self::take`] still yields it, or its failure.
-    pub(super) async fn peek_whole(&mut self, budget: &Budget) -> Option<(Bytes, Digests)> {
-        let size = self.expected.size.filter(|size| *size <= MAX_SMALL_FILE)?;
+    /// Waits briefly for a small body. Returns true if it is complete and has passed its checks. [`Self::take`] still yields it, or
+    /// its failure.
+    pub(super) async fn arrives_at_once(&mut self, budget: &Budget) -> bool {
+        let Some(size) = self.expected.size.filter(|size| *size <= MAX_SMALL_FILE) else {
+            return false;
+        };
         if size > SPOOL_UNIT {
-            self._memory = Some(budget.block_in_memory(size as usize)?);
+            self.memory = budget.block_in_memory(size as usize);
+            if self.memory.is_none() {
+                return false;
+            }
         }
         let deadline = Instant::now() + PEEK_TIME;
         let mut arrived = Vec::with_capacity(size as usize);
@@ -165,15 +171,19 @@ impl Incoming {
             }
         }
         self.unread = arrived.into();
-        let digests = self.end.clone()?.ok()?;
-        Some((self.unread.clone(), digests))
+        matches!(self.end, Some(Ok(_)))
     }
 
     /// Reads up to `limit` bytes. The last ones come with the digests of all.
     ///
     /// It returns without them only after it has seen that more follows. So the last bytes never leave before they are checked.
     pub(super) async fn take(&mut self, limit: u64, budget: &Budget) -> Result<(Spool, Option<Digests>)> {
-        let mut spool = Spool::new(budget, limit);
+        let most = if self.end.is_some() {
+            limit.min(self.size)
+        } else {
+            limit
+        };
+        let mut spool = Spool::new(budget, most);
         loop {
             let room = (limit - spool.size()) as usize;
             let fitting = self.unread.split_to(self.unread.len().min(room));
@@ -181,12 +191,13 @@ impl Incoming {
             if !self.unread.is_empty() {
                 return Ok((spool, None));
             }
+            // Both refer to a buffer, which can be freed during the wait.
+            drop(fitting);
+            self.unread = Bytes::new();
+            self.memory = None;
             if let Some(end) = self.end.take() {
                 return Ok((spool, Some(end?)));
             }
-            // Both refer to a buffer of the connection, which can be freed during the wait.
-            drop(fitting);
-            self.unread = Bytes::new();
             match self.receive().await? {
                 Some(bytes) => self.unread = bytes,
                 None => return Ok((spool, Some(self.verify()?))),

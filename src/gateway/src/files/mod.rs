@@ -24,7 +24,7 @@ use futures::stream::BoxStream;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::OwnedSemaphorePermit;
 use zephyrfs_client::api::FolderQuery;
-use zephyrfs_client::proxy::{Caller, Clash, Condition, NameRules, has_other_forms, is_encrypted};
+use zephyrfs_client::proxy::{Caller, Clash, Condition, NameRules, has_other_forms};
 use zephyrfs_client::{Api, ClientError};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSummary};
 
@@ -138,14 +138,13 @@ impl CallerFiles {
         self.look_up(self.api().first_in_folder(&query)).await
     }
 
-    /// Refuses an id that the rules of an interface do not permit for a new entry.
-    async fn check_name(&self, id: &str, rules: NameRules) -> Result<()> {
-        check_spelling(id, rules)?;
-        self.refuse_look_alike(id, rules).await?;
-        match self.find_clash(id, rules).await? {
-            Some(clash) => Err(clash.into()),
-            None => Ok(()),
+    /// Returns the only look-alike of an id that is not stored, so that a reader finds it.
+    pub(crate) async fn other_spelling(&self, id: &str) -> Result<Option<String>> {
+        if !has_other_forms(id) {
+            return Ok(None);
         }
+        let stored = self.look_up(Box::pin(self.caller.stored_spelling(id))).await?;
+        Ok((stored != id).then_some(stored))
     }
 
     /// Returns the stored spelling of an id, if the rules of an interface do not permit another one.
@@ -176,15 +175,12 @@ impl CallerFiles {
         self.look_up(Box::pin(rules.find_clash(&self.api(), id))).await
     }
 
-    /// Checks that new content may be stored under an id: its name is permitted, and no key was forgotten.
-    pub(crate) async fn check_target(&self, id: &str, rules: NameRules) -> Result<()> {
-        self.check_name(id, rules).await?;
-        if self.gateway.keeps_encrypted && self.summary(id).await?.as_ref().is_some_and(is_encrypted) {
-            return Code::InvalidObjectState.fail(format!(
-                "{id} is encrypted; use a gateway with --encryption-key or --allow-unencrypted, or delete it first"
-            ));
+    /// Like [`Self::write_condition`], without a lookup if the coordinator can decide alone. It knows no ETags.
+    pub(crate) async fn put_condition(&self, id: &str, conditions: &Conditions) -> Result<Condition> {
+        if conditions.forbids_file() {
+            return Ok(Condition::Absent);
         }
-        Ok(())
+        self.write_condition(id, conditions).await
     }
 
     /// Checks the conditions of a request. Returns the one that the coordinator checks again when the write takes effect.

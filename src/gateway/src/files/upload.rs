@@ -2,14 +2,14 @@
 
 use zephyrfs_client::ClientError;
 use zephyrfs_client::proxy::{
-    Budget, Condition, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StreamSource, StreamWriter,
+    Budget, Condition, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StreamSource, StreamTarget,
+    StreamWriter,
 };
 use zephyrfs_client::{EncryptionKey, Outcome};
-use zephyrfs_proto::coordinator::FileAttributes;
-use zephyrfs_proto::rest::UploadChecks;
+use zephyrfs_proto::coordinator::{FileAttributes, WriteRules};
 use zephyrfs_runtime::panics::isolate;
 
-use super::{CallerFiles, Conditions, DIGESTS, Digests, Incoming};
+use super::{CallerFiles, DIGESTS, Digests, Incoming};
 use crate::failure::{Code, Failure, Result};
 
 /// The file or part that a body becomes.
@@ -20,16 +20,18 @@ pub(crate) struct WriteTarget {
     pub(crate) offset: u64,
     /// The mode and the time, if the sender knows them.
     pub(crate) attributes: Option<FileAttributes>,
+    pub(crate) rules: WriteRules,
 }
 
 impl WriteTarget {
     /// For a body that is not preceded by other content.
-    pub(crate) const fn at_start(id: String, ending: Ending) -> Self {
+    pub(crate) fn at_start(id: String, ending: Ending) -> Self {
         Self {
             id,
             ending,
             offset: 0,
             attributes: None,
+            rules: WriteRules::default(),
         }
     }
 }
@@ -68,16 +70,17 @@ struct BodySource {
     digests: Option<Digests>,
 }
 
-impl BodySource {
-    fn check_size(&self, size: u64) -> Result<()> {
-        let max = self.max_size;
-        if size > max {
-            return Code::EntityTooLarge.fail(format!(
-                "its quota or the limits allow only {max} bytes for this file"
-            ));
-        }
-        Ok(())
+fn max_size(writer: &StreamWriter) -> u64 {
+    writer.limits().max_file_size.unsigned_abs().min(MAX_BODY_FILE)
+}
+
+fn check_size(size: u64, max: u64) -> Result<()> {
+    if size > max {
+        return Code::EntityTooLarge.fail(format!(
+            "its quota or the limits allow only {max} bytes for this file"
+        ));
     }
+    Ok(())
 }
 
 impl StreamSource for BodySource {
@@ -89,7 +92,7 @@ impl StreamSource for BodySource {
 
     async fn next_segment(&mut self, size: u64) -> Result<Segment> {
         let (content, digests) = self.incoming.take(size, &self.budget).await?;
-        self.check_size(self.incoming.size)?;
+        check_size(self.incoming.size, self.max_size)?;
         let Some(digests) = digests else {
             return Ok(Segment {
                 content,
@@ -116,87 +119,83 @@ pub(super) async fn in_own_task<T: Send + 'static>(
 }
 
 impl CallerFiles {
-    /// Stores a small file without any lookups, if the coordinator finds that they would pass. `checks` stand for those of the
-    /// interface. `None` means that nothing has changed: make the lookups, and [store](Self::store) the body.
-    pub(crate) async fn store_small(
-        &self,
-        target: &WriteTarget,
-        incoming: &mut Incoming,
-        conditions: &Conditions,
-        mut checks: UploadChecks,
-    ) -> Result<Option<StoredBody>> {
-        if target.id.ends_with('/') || conditions.needs_file() {
-            return Ok(None);
+    /// Returns the rules of an interface. S3 has none for names.
+    pub(crate) fn rules(&self, names: &str) -> WriteRules {
+        WriteRules {
+            names: names.to_owned(),
+            spares_encrypted: self.gateway.keeps_encrypted,
+            ..WriteRules::default()
         }
-        let Some((content, digests)) = incoming.peek_whole(&self.gateway.budgets.content).await else {
-            return Ok(None);
+    }
+
+    /// Has the coordinator apply rules to an id whose content comes with other requests. Returns the size that the file may have.
+    pub(crate) async fn check_target(&self, id: &str, rules: WriteRules) -> Result<u64> {
+        let target = StreamTarget {
+            id: id.to_owned(),
+            rules,
+            ..StreamTarget::default()
         };
-        let mut ending = target.ending.clone();
-        let encoded = digests.encode(self.gateway.encryption.first())?;
-        ending.metadata.insert(DIGESTS.to_owned(), encoded);
-        checks.spares_encrypted = self.gateway.keeps_encrypted;
-        // The other conditions hold if there is no file.
-        if conditions.limits_writes() {
-            checks.is_new = true;
-            ending.condition = Condition::Absent;
-        }
-        let files = self.clone();
-        let id = target.id.clone();
-        let attributes = target.attributes.clone();
-        let storing = async move {
-            let budget = &files.gateway.budgets.content;
-            let stored = files
-                .caller
-                .store_small(&id, content, attributes, ending, checks, budget);
-            let Some(outcome) = stored.await.map_err(Failure::of_transfer)? else {
-                return Ok(None);
-            };
-            files.gateway.metrics.received.inc_by(digests.size);
-            Ok(Some(StoredBody { digests, outcome }))
-        };
-        in_own_task(storing).await
+        let writer = self.caller.writer(target, &self.gateway.budgets.content)?;
+        self.look_up(Box::pin(writer.check())).await?;
+        Ok(max_size(&writer))
     }
 
     /// Stores a file or a part. An empty file whose id ends with a slash is a folder.
     pub(crate) async fn store(&self, target: WriteTarget, incoming: Incoming) -> Result<StoredBody> {
-        let budget = &self.gateway.budgets.content;
-        let declared_size = incoming.expected.size;
-        let is_folder =
-            target.id.ends_with('/') && target.ending.product == Product::File && declared_size == Some(0);
-        let of_new_folder =
-            is_folder.then(|| attributes_at(&target.id, chrono::Utc::now().timestamp() * 1_000));
-        let attributes = target.attributes.or(of_new_folder);
-        let writer = self.caller.writer(&target.id, attributes, budget).await;
-        let writer = writer.map_err(Failure::of_transfer)?;
-        let key = if is_folder {
-            None
-        } else {
-            self.gateway.encryption.first().cloned()
-        };
-        let source = BodySource {
-            incoming,
-            budget: budget.clone(),
-            max_size: writer.limits().max_file_size.unsigned_abs().min(MAX_BODY_FILE),
-            ending: target.ending,
-            key,
-            digests: None,
-        };
-        source.check_size(declared_size.unwrap_or(0))?;
-
-        in_own_task(self.clone().write(writer, source, target.offset)).await
+        let must_be_new = target.ending.condition == Condition::Absent;
+        match in_own_task(self.clone().write(target, incoming)).await {
+            // The coordinator's message has the hash of the file, which the holder of a link may not know.
+            Err(failure) if must_be_new && failure.code == Code::PreconditionFailed => {
+                Code::PreconditionFailed.fail("the file exists")
+            }
+            stored => stored,
+        }
     }
 
-    async fn write(self, writer: StreamWriter, mut source: BodySource, offset: u64) -> Result<StoredBody> {
+    async fn write(self, target: WriteTarget, mut incoming: Incoming) -> Result<StoredBody> {
+        let WriteTarget {
+            id,
+            ending,
+            offset,
+            attributes,
+            rules,
+        } = target;
+        let budget = &self.gateway.budgets.content;
+        let declared_size = incoming.expected.size;
+        let is_folder = id.ends_with('/') && ending.product == Product::File && declared_size == Some(0);
+        let of_new_folder = is_folder.then(|| attributes_at(&id, chrono::Utc::now().timestamp() * 1_000));
+        let target = StreamTarget {
+            id,
+            attributes: attributes.or(of_new_folder),
+            rules,
+            condition: ending.condition.clone(),
+        };
+        let writer = self.caller.writer(target, budget)?;
+
+        // A body that has arrived is checked by the request that begins its upload.
+        if !incoming.arrives_at_once(budget).await {
+            writer.check().await.map_err(Failure::of_transfer)?;
+        }
+        check_size(declared_size.unwrap_or(0), max_size(&writer))?;
+
+        let mut source = BodySource {
+            incoming,
+            budget: budget.clone(),
+            max_size: max_size(&writer),
+            ending,
+            key: self.gateway.encryption.first().filter(|_| !is_folder).cloned(),
+            digests: None,
+        };
         let count = |bytes| self.gateway.metrics.received.inc_by(bytes);
-        let stored = writer
-            .store(&mut source, Schedule::Body { offset }, count)
-            .await?;
+        let stored = writer.store(&mut source, Schedule::Body { offset }, count).await;
+        if stored.is_err() {
+            // The limits may have come only with the refusal.
+            check_size(declared_size.unwrap_or(0), max_size(&writer))?;
+        }
+        let outcome = stored?.outcome;
         let Some(digests) = source.digests else {
             return Err(Failure::internal("the body was stored without its digests"));
         };
-        Ok(StoredBody {
-            digests,
-            outcome: stored.outcome,
-        })
+        Ok(StoredBody { digests, outcome })
     }
 }

@@ -50,6 +50,10 @@ fn is_valid_name(name: &str) -> bool {
     (3..=63).contains(&name.len()) && name.split('.').all(is_label) && name.parse::<Ipv4Addr>().is_err()
 }
 
+pub(super) fn no_bucket(bucket: &str) -> Failure {
+    Code::NoSuchBucket.with(format!("there is no bucket {bucket}"))
+}
+
 impl Call {
     async fn has_bucket(&self, bucket: &str) -> Result<bool> {
         let folder = id_of(bucket, "");
@@ -71,7 +75,7 @@ impl Call {
         if self.has_bucket(bucket).await? {
             Ok(())
         } else {
-            Code::NoSuchBucket.fail(format!("there is no bucket {bucket}"))
+            Err(no_bucket(bucket))
         }
     }
 

@@ -3,7 +3,7 @@
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use zephyrfs_client::proxy::{MAX_BODY_FILE, NameRules};
+use zephyrfs_client::proxy::MAX_BODY_FILE;
 use zephyrfs_proto::coordinator::FileSummary;
 
 use super::call::{Call, id_of, key_of};
@@ -79,7 +79,7 @@ impl Call {
         if self.wants_public()? {
             ending.metadata.insert(WANTS_PUBLIC.to_owned(), "true".to_owned());
         }
-        self.files.check_target(&self.id(), NameRules::S3).await?;
+        self.files.check_target(&self.id(), self.files.rules("")).await?;
         let upload = MultipartUpload::new(self.files.clone(), self.id());
         upload.begin(ending, None).await?;
         let xml = self.names().text("UploadId", upload.id());

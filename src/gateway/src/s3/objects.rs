@@ -10,9 +10,10 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
 use serde::Deserialize;
-use zephyrfs_client::proxy::{Condition, Ending, NameRules};
-use zephyrfs_proto::rest::UploadChecks;
+use zephyrfs_client::proxy::{Condition, Ending};
+use zephyrfs_proto::coordinator::WriteRules;
 
+use super::buckets::no_bucket;
 use super::call::{Call, id_of};
 use super::completion::part_of;
 use super::listing::MAX_PAGE;
@@ -70,7 +71,7 @@ impl Call {
 
     /// Checks the target and the conditions of a write; see [`crate::files::CallerFiles::write_condition`].
     pub(super) async fn check_write(&self) -> Result<Condition> {
-        self.files.check_target(&self.id(), NameRules::S3).await?;
+        self.files.check_target(&self.id(), self.files.rules("")).await?;
         let conditions = Conditions::of(&self.request.headers, "");
         self.files.write_condition(&self.id(), &conditions).await
     }
@@ -120,23 +121,23 @@ impl Call {
         Ok(headers_of(&digests)?.into_response())
     }
 
-    pub(super) async fn store_object(&self, mut content: Incoming) -> Result<Digests> {
-        let mut target = WriteTarget::at_start(self.id(), self.describe()?);
+    pub(super) async fn store_object(&self, content: Incoming) -> Result<Digests> {
+        let mut ending = self.describe()?;
         self.check_canned_acl(self.files.gateway.encrypts()).await?;
         let conditions = Conditions::of(&self.request.headers, "");
-        let checks = UploadChecks {
-            used_prefix: Some(id_of(&self.bucket, "")),
-            ..UploadChecks::default()
+        let condition = self.files.put_condition(&self.id(), &conditions).await;
+        ending.condition = self.blame_bucket(&self.bucket, condition).await?;
+        let target = WriteTarget {
+            rules: WriteRules {
+                required_folder: id_of(&self.bucket, ""),
+                ..self.files.rules("")
+            },
+            ..WriteTarget::at_start(self.id(), ending)
         };
-        let small = self.files.store_small(&target, &mut content, &conditions, checks);
-        let stored = if let Some(stored) = small.await? {
-            stored
-        } else {
-            self.require_bucket(&self.bucket).await?;
-            target.ending.condition = self.check_write().await?;
-            self.files.store(target, content).await?
-        };
-        Ok(stored.digests)
+        match self.files.store(target, content).await {
+            Err(failure) if failure.code == Code::NoSuchBucket => Err(no_bucket(&self.bucket)),
+            stored => Ok(stored?.digests),
+        }
     }
 
     pub(super) async fn delete_object(&self) -> Result<Response> {

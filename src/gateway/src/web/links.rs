@@ -13,7 +13,8 @@ use percent_encoding::utf8_percent_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zephyrfs_client::Token;
-use zephyrfs_client::proxy::{Condition, Ending, NameRules};
+use zephyrfs_client::proxy::{Condition, Ending};
+use zephyrfs_proto::coordinator::WriteRules;
 use zephyrfs_proto::rest::{CreateLinkRequest, LinkOperation, LinkRecord};
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
@@ -263,11 +264,11 @@ async fn give_entry_to_folder(files: &CallerFiles, id: &str, operation: LinkOper
         condition: Condition::Absent,
         ..Ending::default()
     };
-    files.check_target(id, NameRules::BROWSER).await?;
-    match files
-        .store(WriteTarget::at_start(id.to_owned(), ending), Incoming::empty())
-        .await
-    {
+    let target = WriteTarget {
+        rules: files.rules(WriteRules::BROWSER),
+        ..WriteTarget::at_start(id.to_owned(), ending)
+    };
+    match files.store(target, Incoming::empty()).await {
         Err(failure) if failure.code == Code::AccessDenied => Err(Code::AccessDenied.tell(
             "Only a user who may change this folder can share it as a whole. You can share its files.",
         )),

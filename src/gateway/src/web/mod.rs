@@ -23,16 +23,15 @@ use axum::middleware::{from_fn, map_request_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{delete, get, post, put};
 use percent_encoding::utf8_percent_encode;
-use zephyrfs_client::proxy::NameRules;
 use zephyrfs_client::{Moment, Outcome};
-use zephyrfs_proto::rest::UploadChecks;
+use zephyrfs_proto::coordinator::WriteRules;
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
 use crate::failure::{Code, Result, found};
 use crate::files::{
-    COMPONENT, Conditions, Expected, Incoming, Revision, WriteTarget, attributes_at, check_spelling,
-    describe, query_of, set, stream_of,
+    COMPONENT, Conditions, Expected, Incoming, Revision, WriteTarget, attributes_at, describe, query_of, set,
+    stream_of,
 };
 use crate::gateway::Gateway;
 use crate::secrets::Grant;
@@ -152,7 +151,7 @@ async fn read_file(
     let (files, object) = match opened {
         Err(missing) if missing.code == Code::NoSuchKey && !has_link => {
             // Visitors may not search, and a failure of the search says less than the missing file.
-            let Ok(Some(stored)) = files.find_look_alike(&id, NameRules::BROWSER).await else {
+            let Ok(Some(stored)) = files.other_spelling(&id).await else {
                 return Err(missing);
             };
             let object = files.open(&stored, revision).await?;
@@ -227,13 +226,10 @@ async fn store_file(
         return Code::InvalidArgument
             .fail("an id that ends with a slash is a folder; add the name of the file");
     }
-    check_spelling(&id, NameRules::BROWSER)?;
-    // The checks of a small upload do not include this one.
-    files.refuse_look_alike(&id, NameRules::BROWSER).await?;
     let conditions = Conditions::of(&request.headers, "");
     // Unlike S3 clients, a browser or `curl -T` does not mean to remove what it leaves out.
     ending.merges_metadata = true;
-    let mut content = Incoming::new(stream_of(body), expected).matching_id(&id);
+    let content = Incoming::new(stream_of(body), expected).matching_id(&id);
     let modified = query_of(&request.uri)
         .get("modified")
         .map(|text| text.parse())
@@ -241,25 +237,16 @@ async fn store_file(
     let Ok(modified) = modified else {
         return Code::InvalidArgument.fail("modified: must be a time in Unix milliseconds");
     };
-    let mut target = WriteTarget {
+    let Some(condition) = found(files.put_condition(&id, &conditions).await)? else {
+        return Code::PreconditionFailed.fail("the file does not exist");
+    };
+    ending.condition = condition;
+    let target = WriteTarget {
         attributes: modified.map(|modified| attributes_at(&id, modified)),
+        rules: files.rules(WriteRules::BROWSER),
         ..WriteTarget::at_start(id, ending)
     };
-    let checks = UploadChecks {
-        has_free_name: true,
-        ..UploadChecks::default()
-    };
-    let small = files.store_small(&target, &mut content, &conditions, checks);
-    let stored = if let Some(stored) = small.await? {
-        stored
-    } else {
-        files.check_target(&target.id, NameRules::BROWSER).await?;
-        let Some(condition) = found(files.write_condition(&target.id, &conditions).await)? else {
-            return Code::PreconditionFailed.fail("the file does not exist");
-        };
-        target.ending.condition = condition;
-        files.store(target, content).await?
-    };
+    let stored = files.store(target, content).await?;
     let status = if stored.outcome == Outcome::New {
         StatusCode::CREATED
     } else {

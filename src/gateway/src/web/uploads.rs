@@ -14,7 +14,8 @@ use axum::routing::{delete, get, post, put};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use zephyrfs_client::proxy::{Condition, Ending, IdCheck, MAX_BODY_FILE, NameRules};
+use zephyrfs_client::proxy::{Condition, Ending, IdCheck, MAX_BODY_FILE};
+use zephyrfs_proto::coordinator::WriteRules;
 use zephyrfs_proto::rest::{CountDropRequest, LinkOperation, LinkRecord};
 use zephyrfs_server::parameters::{Place, Route};
 
@@ -180,12 +181,12 @@ async fn free_id(files: &CallerFiles, folder: &str, name: &str) -> Result<String
         let is_arriving = first_upload
             .and_then(|upload| upload.file)
             .is_some_and(|file| file.file_id == id);
-        if !is_arriving
-            && files.summary(&id).await?.is_none()
-            && files.find_look_alike(&id, NameRules::BROWSER).await?.is_none()
-            && files.find_clash(&id, NameRules::BROWSER).await?.is_none()
-        {
-            return Ok(id);
+        if is_arriving || files.summary(&id).await?.is_some() {
+            continue;
+        }
+        match files.check_target(&id, files.rules(WriteRules::BROWSER)).await {
+            Err(failure) if failure.code == Code::OperationAborted => {}
+            checked => return checked.map(|_| id),
         }
     }
     Ok(format!(
@@ -217,9 +218,8 @@ async fn begin(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) 
     if id.ends_with('/') || IdCheck::of(&id).is_some() {
         return Code::InvalidArgument.fail("a folder, or a file whose id is a hash, cannot be sent in parts");
     }
-    files.check_target(&id, NameRules::BROWSER).await?;
-    let limits = files.look_up(files.api().upload_limits(Some(&id))).await?;
-    if new.size > limits.max_file_size.unsigned_abs().min(MAX_BODY_FILE) {
+    let max_size = files.check_target(&id, files.rules(WriteRules::BROWSER)).await?;
+    if new.size > max_size {
         if uploader.link.is_some() {
             return Err(Code::EntityTooLarge
                 .tell("The folder has no room for this file. Tell the person who sent you the link."));
@@ -339,7 +339,7 @@ async fn complete(upload: &MultipartUpload, condition: Condition) -> Result<()> 
     let parts = (1..=division.count()).map(part).collect::<Result<Vec<_>>>()?;
     upload
         .files
-        .check_target(&upload.file_id, NameRules::BROWSER)
+        .check_target(&upload.file_id, upload.files.rules(WriteRules::BROWSER))
         .await?;
     let digests = Digests {
         size: division.size,

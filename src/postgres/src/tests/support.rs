@@ -278,6 +278,7 @@ pub(super) fn confirmation(node: &str, file: &str) -> Proposal {
         removed: Vec::new(),
         order: None,
         is_verified: false,
+        vouched: Default::default(),
     }))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_core::ReadSet;
-use zephyrfs_core::command::{Author, ComposeFile};
+use zephyrfs_core::command::{Author, BeginUpload, ComposeFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::row::FileRow;
@@ -56,7 +56,10 @@ impl Access {
             if file.stage() == Stage::Upload {
                 scope.check_file(file)?;
                 let needs_receipts = source.is_fresh() && scope.prefixes().is_some();
-                source.is_proven = needs_receipts && self.check_receipts(file, receipts, context).await?
+                source.is_proven = needs_receipts
+                    && self
+                        .check_receipts(file, command.deferred.as_deref(), receipts, context)
+                        .await?
                     || command.author == Author::Trusted;
             } else if let Some(identity) = scope.identity() {
                 let (verb, reach) = if command.removes_sources {
@@ -170,6 +173,7 @@ impl Access {
     pub(crate) async fn check_receipts(
         &self,
         upload: &FileId,
+        deferred: Option<&BeginUpload>,
         receipts: Vec<String>,
         context: &RequestContext,
     ) -> Result<bool, ServiceError> {
@@ -188,14 +192,24 @@ impl Access {
             .view("the upload", reads, Freshness::default(), context.deadline)
             .await?
             .value;
-        // The commit reports that, or repeats its earlier result.
-        let Some(row) = view.files.get(upload).cloned() else {
-            return Ok(false);
+        let deferred = deferred.map(|begin| &begin.registration);
+        let chunks = match (
+            deferred.filter(|begin| begin.file == *upload),
+            view.files.get(upload),
+        ) {
+            (Some(begin), _) => match begin.listed_chunks() {
+                Ok(chunks) => chunks,
+                // The commit reports that.
+                Err(_) => return Ok(false),
+            },
+            (None, Some(row)) => row.chunks.to_vec(),
+            // The commit reports that, or repeats its earlier result.
+            (None, None) => return Ok(false),
         };
         let holder = holder_of(context.scope.identity());
         let find_unproven = move || {
             let mut proven = readable_chunks(view.files.get(&file));
-            for (chunk, receipt) in row.chunks.iter().zip(&receipts) {
+            for (chunk, receipt) in chunks.iter().zip(&receipts) {
                 let is_valid = |receipt: Receipt<'_>| {
                     public_key(&view, receipt.key)
                         .is_some_and(|key| receipt.is_for(key, &holder, chunk.id.as_str()))
@@ -204,7 +218,7 @@ impl Access {
                     proven.insert(chunk.id.clone());
                 }
             }
-            row.chunks
+            chunks
                 .iter()
                 .map(|chunk| &chunk.id)
                 .find(|id| !proven.contains(*id))

@@ -85,7 +85,6 @@ impl Access {
                 .push(chunk.clone());
             places.push((chunk, node));
         }
-        let identity = context.scope.identity();
         if by_file.is_empty() {
             by_file.insert(file, Vec::new());
         }
@@ -106,6 +105,51 @@ impl Access {
         } else {
             self.permit(operation, by_file, &context).await?
         };
+        let mut issued = self.sign_tickets(operation, &places, &sizes, &context).await?;
+        issued.value.shard_holders = shard_holders;
+        Ok(issued)
+    }
+
+    /// Issues tickets for an upload that this request has just begun or planned. Each place has a chunk, its size and its node.
+    ///
+    /// # Errors
+    /// As [`Self::issue_tickets`].
+    pub async fn tickets_of_plan(
+        &self,
+        file_id: &str,
+        places: &[(ChunkId, u64, NodeId)],
+        context: &RequestContext,
+    ) -> Result<At<Tickets>, ServiceError> {
+        let mut sizes = BTreeMap::new();
+        if let Some(identity) = context.scope.identity() {
+            let reach = identity.reach_for(ChunkOperation::Write);
+            if !reach.as_ref().is_some_and(|reach| reach.includes(file_id)) {
+                context
+                    .scope
+                    .forbid(format!("{} may not write the chunks of {file_id}", identity.name))?;
+            }
+            if context.scope.is_enforced() && reach != Some(Reach::All) {
+                sizes.extend(places.iter().map(|(chunk, size, _)| (chunk.clone(), *size)));
+            }
+        }
+        let places = Vec::from_iter(
+            places
+                .iter()
+                .map(|(chunk, _, node)| (chunk.clone(), node.clone())),
+        );
+        self.sign_tickets(ChunkOperation::Write, &places, &sizes, context)
+            .await
+    }
+
+    /// Signs tickets that the caller may have. Those of the chunks in `sizes` permit no more bytes.
+    async fn sign_tickets(
+        &self,
+        operation: ChunkOperation,
+        places: &[(ChunkId, NodeId)],
+        sizes: &BTreeMap<ChunkId, u64>,
+        context: &RequestContext,
+    ) -> Result<At<Tickets>, ServiceError> {
+        let identity = context.scope.identity();
         let key = self.ticket_key.as_ref().ok_or(ServiceError::Internal)?;
         let reads = ReadSet {
             nodes: places.iter().map(|(_, node)| node.clone()).collect(),
@@ -116,7 +160,7 @@ impl Access {
             .base
             .view("the nodes", reads, local(), context.deadline)
             .await?;
-        if let Err(error) = self.publish(key, &view, &context).await {
+        if let Err(error) = self.publish(key, &view, context).await {
             // Only nodes with HTTPS are shown tickets. Files on others stay readable while the state cannot be written.
             if view.nodes.values().any(|row| row.serves_https()) {
                 return Err(error);
@@ -171,7 +215,7 @@ impl Access {
                 expires_at,
                 server_names,
                 node_ca,
-                shard_holders,
+                shard_holders: Vec::new(),
                 joined_nodes: joined_nodes(&view, context.scope.address().map(Site::of)),
             },
         })

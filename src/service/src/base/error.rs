@@ -2,6 +2,7 @@
 //!
 //! `api::error` maps them to gRPC and HTTP statuses in one table.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use zephyrfs_core::Rejection;
 use zephyrfs_core::drains::Shortfall;
 use zephyrfs_core::id::{ChunkId, NodeId};
@@ -26,6 +27,47 @@ impl InvalidField {
         }
     }
 }
+
+/// The reason for which the rules of a write refuse an id.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NameRefusal {
+    /// A name in the path is empty, `.` or `..`.
+    #[error("the names in a path must not be empty, `.` or `..`")]
+    Special,
+    /// One of its folders has the name of a file.
+    #[error(
+        "{stored} is a stored file, so a folder cannot have its name; use another name, or delete it first"
+    )]
+    BelowFile {
+        /// Id of that file.
+        stored: String,
+    },
+    /// A folder has its name.
+    #[error(
+        "{stored} is a stored folder, so a file cannot have its name; use another name, such as {stored}NAME, or delete it first"
+    )]
+    IsFolder {
+        /// Prefix of that folder.
+        stored: String,
+    },
+    /// It differs from a stored name only in the Unicode form of its accents.
+    #[error(
+        "a stored name looks the same, but its accents are encoded differently, as macOS does; use the id {}",
+        utf8_percent_encode(stored, PATH)
+    )]
+    LookAlike {
+        /// The id in the stored spelling.
+        stored: String,
+    },
+}
+
+/// Characters to encode in the path of a URL.
+const PATH: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~')
+    .remove(b'/');
 
 /// Error of a request. Nothing was changed, except possibly after [`Self::UnknownOutcome`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -111,6 +153,29 @@ pub enum ServiceError {
     FolderEncrypted {
         /// Prefix of the folder.
         folder: String,
+    },
+    /// The rules of a write refuse its id.
+    #[error(transparent)]
+    Name(NameRefusal),
+    /// A write would replace an encrypted file that its rules spare.
+    #[error(
+        "{file} is encrypted, so nothing was stored; add --encryption-key, or --allow-unencrypted to store plain content"
+    )]
+    FileEncrypted {
+        /// Id of the file.
+        file: String,
+    },
+    /// A new file would join some that need a key which its writer lacks.
+    #[error("{reason}")]
+    OtherKey {
+        /// One of these files, and the options that help.
+        reason: String,
+    },
+    /// The rules of a write demand a folder that does not exist.
+    #[error("there is no folder {prefix}")]
+    NoFolder {
+        /// Prefix of the folder.
+        prefix: String,
     },
     /// The open multipart uploads below a quota would be larger than it.
     #[error(
@@ -260,6 +325,10 @@ impl ServiceError {
             | Self::NoReceipt { .. }
             | Self::NodesFull { .. }
             | Self::FolderEncrypted { .. }
+            | Self::Name(_)
+            | Self::FileEncrypted { .. }
+            | Self::OtherKey { .. }
+            | Self::NoFolder { .. }
             | Self::TooManyOpenParts { .. }
             | Self::Invalid(_)
             | Self::TooLarge(_)

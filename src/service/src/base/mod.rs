@@ -34,7 +34,7 @@ use memory_pressure::MemoryPressure;
 use searches::Searches;
 
 pub use deadline::DEFAULT_TIMEOUT;
-pub use error::{InvalidField, ServiceError};
+pub use error::{InvalidField, NameRefusal, ServiceError};
 pub use identity::{Credential, Identity, Reach};
 pub use ids::IdSource;
 pub use jobs::{Job, JobError, Jobs};

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use zephyrfs_core::command::{HeldChunk, RecordInventory, RecordVerifications};
+use zephyrfs_core::command::{HeldChunk, RecordInventory, RecordVerifications, ReportOrder};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::CopyState;
+use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet, Rejection, Response};
 use zephyrfs_proto::coordinator as wire;
 
 use super::{Copies, validate};
-use crate::base::{RequestContext, ServiceError, local_at, unexpected_response};
+use crate::base::{RequestContext, ServiceError, local, local_at, unexpected_response};
 
 /// Chunks whose copy on the node does not count.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -27,6 +29,8 @@ pub struct ChangeReport {
     pub verifications: Vec<wire::Verification>,
     /// It has given vouchers for the chunks, so commits have probably recorded them.
     pub has_vouched: bool,
+    /// If it has given vouchers for only some of them, their ids.
+    pub vouched_ids: Vec<String>,
 }
 
 impl Copies {
@@ -63,6 +67,7 @@ impl Copies {
             removed,
             verifications,
             has_vouched,
+            vouched_ids,
         }: ChangeReport,
         context: RequestContext,
     ) -> Result<At<RejectedCopies>, ServiceError> {
@@ -73,7 +78,17 @@ impl Copies {
         let settings = self.base.settings();
         let removed = validate::removed_chunks(&self.base.limits, removed)?;
         let results = validate::verifications(&self.base.limits, verifications)?;
+        let mut vouched = BTreeSet::new();
+        if self.base.has_version(Version::DEFERRED_BEGINS) {
+            let named: BTreeSet<String> = vouched_ids.into_iter().collect();
+            let ids = held.iter().map(|held| &held.chunk);
+            vouched.extend(
+                ids.filter(|id| has_vouched || named.contains(id.as_str()))
+                    .cloned(),
+            );
+        }
         let report = RecordInventory {
+            vouched,
             node: node.clone(),
             held: validate::recordable(held.clone(), self.base.rules_context().version),
             missing: Vec::new(),
@@ -142,31 +157,46 @@ impl Copies {
         })
     }
 
-    /// Proposes a report, unless it only repeats what vouchers have said.
+    /// Proposes a report, unless it only repeats what vouchers or earlier reports have said.
     async fn record(
         &self,
         report: RecordInventory,
         has_vouched: bool,
         context: &RequestContext,
     ) -> Result<At<Response>, ServiceError> {
-        if has_vouched && report.removed.is_empty() {
-            let view = self.base.view(
-                "the chunks",
-                report.reads(),
-                Freshness::default(),
-                context.deadline,
-            );
-            let At { index, value: view } = view.await?;
-            if report.news(&view, &self.base.rules_context()).is_empty() {
-                let value = Response::InventoryRecorded {
-                    found: 0,
-                    missing: 0,
-                    quarantined: 0,
-                };
-                return Ok(At { index, value });
-            }
+        // Other reports are mostly news, which this replica can tell without a round trip.
+        let may_repeat = report.removed.is_empty()
+            && (has_vouched || self.repeated_at(&report, local(), context).await?.is_some());
+        if may_repeat && let Some(index) = self.repeated_at(&report, Freshness::default(), context).await? {
+            let value = Response::InventoryRecorded {
+                found: 0,
+                missing: 0,
+                quarantined: 0,
+            };
+            return Ok(At { index, value });
         }
         let command = Command::RecordInventory(report);
         self.base.propose(command, None, context.deadline).await
+    }
+
+    /// Returns the index of a state that a report would not change. Only the rules can refuse one of a wrong process.
+    async fn repeated_at(
+        &self,
+        report: &RecordInventory,
+        freshness: Freshness,
+        context: &RequestContext,
+    ) -> Result<Option<AppliedIndex>, ServiceError> {
+        let reading = self
+            .base
+            .view("the chunks", report.reads(), freshness, context.deadline);
+        let At { index, value: view } = reading.await?;
+        let is_in_order = view.nodes.get(&report.node).is_some_and(|node| {
+            let is_known = |order: &ReportOrder| {
+                order.incarnation == node.incarnation() && order.last_removal <= node.disk.last_removal
+            };
+            !node.is_removed() && report.order.as_ref().is_none_or(is_known)
+        });
+        let is_repeated = is_in_order && report.news(&view, &self.base.rules_context()).is_empty();
+        Ok(is_repeated.then_some(index))
     }
 }

@@ -37,7 +37,12 @@ impl Files {
         let allows_weaker_policy = request.allow_weaker_policy;
         let vouchers = std::mem::take(&mut request.vouchers);
         let renamed_folder = request.renames_folder.take();
+        let rules = request.rules.take();
+        let deferred = request.deferred.take();
         let mut command = self.composition(request)?;
+        command.deferred = self.deferred_begin(deferred, &context).await?;
+        let is_deferred = command.deferred.is_some();
+        Box::pin(self.check_commit(&command.target, rules.as_ref(), is_deferred, &context)).await?;
         if let Some(folder) = renamed_folder
             && self.base.has_version(Version::RENAMES)
         {
@@ -74,7 +79,7 @@ impl Files {
         }
         command.vouched = self.vouched_copies(&vouchers, &context).await?;
         if command.sources.len() > 1 {
-            self.bound(&mut command.sources, &context).await?;
+            self.bound(&mut command, &context).await?;
         }
         self.admit_part(&command, &context).await?;
         let _turn = self.turns.take(0, &context).await?;
@@ -187,6 +192,8 @@ impl Files {
             keep_attributes,
             dry_run: _,
             vouchers: _,
+            rules: _,
+            deferred: _,
             allow_weaker_policy: _,
             renames_folder: _,
         } = request;
@@ -243,17 +250,21 @@ impl Files {
     }
 
     /// Checks the limits of a file before the command loads the chunks of all sources.
-    async fn bound(&self, sources: &mut [Source], context: &RequestContext) -> Result<(), ServiceError> {
+    async fn bound(&self, command: &mut ComposeFile, context: &RequestContext) -> Result<(), ServiceError> {
+        let deferred = command.deferred.as_ref().map(|begin| &begin.registration);
         let (mut chunks, mut size) = (0, ByteSize::ZERO);
-        for group in sources.chunks_mut(SOURCES_AT_ONCE) {
+        for group in command.sources.chunks_mut(SOURCES_AT_ONCE) {
             let ids: Vec<_> = group.iter().map(|source| &source.file).collect();
             let view = self.base.view_of_files(&ids, context).await?.value;
             for source in group {
                 // The command reports a missing source, or repeats its earlier result.
-                let own = view
-                    .files
-                    .get(&source.file)
-                    .map_or((0, ByteSize::ZERO), |row| (row.chunks.len(), row.size));
+                let own = match deferred.filter(|upload| upload.file == source.file) {
+                    Some(upload) => (upload.chunks.len() + upload.repeats.len(), upload.size),
+                    None => {
+                        let row = view.files.get(&source.file);
+                        row.map_or((0, ByteSize::ZERO), |row| (row.chunks.len(), row.size))
+                    }
+                };
                 (chunks, size) = (chunks + own.0, size.plus(own.1));
                 source.bounds = Some((u32::try_from(own.0).unwrap_or(u32::MAX), own.1));
             }

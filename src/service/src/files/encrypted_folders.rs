@@ -9,7 +9,8 @@ use zephyrfs_core::row::{FileRow, is_encrypted};
 use zephyrfs_core::units::ByteSize;
 
 use super::Files;
-use super::checks::{MAX_DEPTH, folders_above};
+use super::names::folders_above;
+use super::rules::MAX_DEPTH;
 use super::validate::ValidFile;
 use crate::base::{RequestContext, ServiceError, local, local_at};
 

@@ -59,7 +59,11 @@ impl Files {
             .view("the part", reads, Freshness::default(), context.deadline)
             .await?
             .value;
-        let size_of = |id: &FileId| view.files.get(id).map_or(ByteSize::ZERO, |row| row.size);
+        let deferred = command.deferred.as_ref().map(|begin| &begin.registration);
+        let size_of = |id: &FileId| match deferred.filter(|upload| upload.file == *id) {
+            Some(upload) => upload.size,
+            None => view.files.get(id).map_or(ByteSize::ZERO, |row| row.size),
+        };
         let size = sources
             .map(|id| size_of(&id))
             .fold(ByteSize::ZERO, ByteSize::plus);

@@ -53,6 +53,8 @@ pub(crate) struct Placing<'a> {
     pub(crate) avoid: &'a [NodeId],
     pub(crate) author: &'a Author,
     pub(crate) scope: &'a Scope,
+    /// Set if the command may be [only planned](Files::plan_only), with the freshness for that.
+    pub(crate) deferral: Option<&'a RequestContext>,
 }
 
 /// What the selection of nodes was based on.
@@ -62,6 +64,8 @@ pub(crate) struct Placed {
     pub(crate) stored: BTreeSet<ChunkId>,
     /// Number of copies that the file's policy asks for.
     pub(crate) policy_copies: Option<u32>,
+    /// The command was not proposed.
+    pub(crate) is_deferred: bool,
 }
 
 /// Placement of a registered file's chunks.
@@ -158,6 +162,7 @@ impl Files {
             avoid: &[],
             author: &author,
             scope: &context.scope,
+            deferral: None,
         };
         let registering = self.place_file(placing, Command::RegisterFile, idempotency, context.deadline);
         let result_of = |(registered, _): &(At<Response>, _)| {
@@ -229,13 +234,23 @@ impl Files {
                     continue;
                 }
             }
-            let result = match placing.check_room(&registration, &known, &node_map) {
-                Ok(()) => {
+            let room = placing.check_room(&registration, &known, &node_map);
+            let planned = match placing.deferral.filter(|_| room.is_ok()) {
+                Some(context) => {
+                    let needed = placing.needed_copies(&known);
+                    Box::pin(self.plan_only(command(registration.clone()), needed, &node_map, context)).await
+                }
+                None => None,
+            };
+            let is_deferred = planned.is_some();
+            let result = match (room, planned) {
+                (Err(error), _) => Err(error),
+                (Ok(()), Some(planned)) => Ok(planned),
+                (Ok(()), None) => {
                     self.base
                         .propose(command(registration), idempotency.clone(), deadline)
                         .await
                 }
-                Err(error) => Err(error),
             };
             // If the outcome is unknown, the space may be in use.
             if !matches!(result, Ok(_) | Err(ServiceError::UnknownOutcome { .. })) {
@@ -270,6 +285,7 @@ impl Files {
                     node_map,
                     stored: known.stored,
                     policy_copies: known.policy_copies,
+                    is_deferred,
                 };
                 return Ok((self.translate_rejection(file, result, deadline).await?, placed));
             }
@@ -336,6 +352,23 @@ impl Files {
             }
         }
         let command = RegisterFile {
+            nodes: plan.nodes,
+            wanted,
+            overwrites: known.overwrites,
+            ..self.registration(file, chunks, author, scope)
+        };
+        (command, reserved)
+    }
+
+    /// Returns the command for a file, still without its nodes and its number of copies.
+    pub(super) fn registration(
+        &self,
+        file: &ValidFile,
+        chunks: Vec<ChunkPlan>,
+        author: &Author,
+        scope: &Scope,
+    ) -> RegisterFile {
+        RegisterFile {
             file: file.id.clone(),
             name: file.name.clone(),
             size: file.size,
@@ -343,16 +376,15 @@ impl Files {
             owner: file.owner.clone().or_else(|| scope.owner()),
             author: author.clone(),
             chunks,
-            nodes: plan.nodes,
-            wanted,
+            nodes: Vec::new(),
+            wanted: 0,
             max_copies: self.base.settings().max_nodes_per_chunk,
             task_time: self.base.settings().task_time(),
-            overwrites: known.overwrites,
+            overwrites: false,
             replaces: file.replaces.clone(),
             repeats: file.repeats.clone(),
             keep_for: self.keep_for(),
-        };
-        (command, reserved)
+        }
     }
 
     /// Reads the rows of the file's chunks.

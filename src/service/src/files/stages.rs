@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use zephyrfs_core::command::{Author, DiscardFiles, Lifetimes, PAGE, PromoteFile};
+use zephyrfs_core::command::{Author, BeginUpload, ComposeFile, DiscardFiles, Lifetimes, PAGE, PromoteFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::gate::versions::gives_way;
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
@@ -208,7 +208,7 @@ impl Files {
         }
         let author = self.access.author_for(&[&source], |_| false, &context).await?;
         let _turn = self.turns.take(0, &context).await?;
-        self.promote((source, author), 1, request.replaces, &[], context)
+        self.promote((source, author), 1, request.replaces, &[], None, context)
             .await
     }
 
@@ -218,6 +218,7 @@ impl Files {
         copies: u32,
         replaces: Option<String>,
         vouchers: &[String],
+        deferred: Option<Box<BeginUpload>>,
         context: RequestContext,
     ) -> Result<At<FileOutcome>, ServiceError> {
         let replaces = replaces
@@ -246,9 +247,14 @@ impl Files {
             } => Some("replaced"),
             _ => (source.stage() == Stage::Deleted).then_some("restored"),
         };
-        let promoting = self
-            .base
-            .propose(Command::PromoteFile(command), idempotency, context.deadline);
+        let command = match deferred {
+            None => Command::PromoteFile(command),
+            deferred => Command::ComposeFile(ComposeFile {
+                deferred,
+                ..command.composition()
+            }),
+        };
+        let promoting = self.base.propose(command, idempotency, context.deadline);
         let At { index, value } = context.scope.audit(&source, promoting, result_of).await?;
         let Response::FilePromoted { outcome } = value else {
             return Err(unexpected_response("promote_file"));

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use zephyrfs_core::command::{Author, BeginUpload, DiscardFiles, PromoteFile, RegisterFile};
 use zephyrfs_core::copies::NodeLookup as _;
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::row::{Attributes, FileKind, Metadata, Publicity};
-use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::units::{AppliedIndex, ByteSize};
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets, View};
 use zephyrfs_proto::coordinator as wire;
 
@@ -41,6 +42,8 @@ pub struct UploadLimits {
     pub public: Publicity,
     /// Quota of the file.
     pub quota: Option<wire::FileQuota>,
+    /// All replicas check the rules of commits.
+    pub checks_commits: bool,
 }
 
 /// An upload that has begun.
@@ -58,6 +61,30 @@ pub struct BegunUpload {
     pub needs_receipt: Vec<bool>,
     /// Addresses of these nodes.
     pub addresses: BTreeMap<NodeId, String>,
+    /// Nothing was recorded, so the commit has to repeat the begin.
+    pub is_deferred: bool,
+}
+
+/// An upload that its caller may begin.
+pub(super) struct CheckedUpload {
+    /// Under the id of the upload.
+    pub(super) file: ValidFile,
+    pub(super) author: Author,
+    pub(super) copies: u32,
+    attributes: Option<Attributes>,
+    metadata: Option<Box<Metadata>>,
+}
+
+impl CheckedUpload {
+    pub(super) fn begin(&self, registration: RegisterFile, avoid: &[NodeId]) -> BeginUpload {
+        BeginUpload {
+            registration,
+            attributes: self.attributes.clone(),
+            metadata: self.metadata.clone(),
+            avoid: avoid.to_vec(),
+            copies: self.copies,
+        }
+    }
 }
 
 impl Files {
@@ -88,6 +115,7 @@ impl Files {
         let value = UploadLimits {
             max_file_size: ByteSize::new(self.base.limits.max_file_size.min(room)),
             quota,
+            checks_commits: self.base.has_version(Version::DEFERRED_BEGINS),
             public: file
                 .as_ref()
                 .map(|file| view.policies.publicity(file))
@@ -112,29 +140,55 @@ impl Files {
         avoid_nodes: Vec<String>,
         context: RequestContext,
     ) -> Result<FileResults<BegunUpload>, ServiceError> {
+        self.begin_all(uploads, avoid_nodes, None, context).await
+    }
+
+    /// Begins an upload, or only plans it if that is safe. `seen` is an index that the request has just read.
+    ///
+    /// # Errors
+    /// As [`Self::begin_uploads`].
+    pub async fn begin_or_defer(
+        &self,
+        upload: wire::NewUpload,
+        avoid_nodes: Vec<String>,
+        seen: AppliedIndex,
+        context: RequestContext,
+    ) -> Result<FileResults<BegunUpload>, ServiceError> {
+        // The commit does not repeat which nodes to avoid.
+        let deferral = avoid_nodes.is_empty().then(|| context.following(seen));
+        self.begin_all(vec![upload], avoid_nodes, deferral.as_ref(), context)
+            .await
+    }
+
+    async fn begin_all(
+        &self,
+        uploads: Vec<wire::NewUpload>,
+        avoid_nodes: Vec<String>,
+        deferral: Option<&RequestContext>,
+        context: RequestContext,
+    ) -> Result<FileResults<BegunUpload>, ServiceError> {
         let avoid = validate::node_ids(&self.base.limits, "avoid_nodes", avoid_nodes)?;
-        let begin = |upload, context| self.begin_upload(upload, &avoid, context);
+        let begin = |upload, context| self.begin_upload(upload, &avoid, deferral, context);
         self.for_each_file("uploads", uploads, |upload| upload.chunks.len(), context, begin)
             .await
     }
 
-    async fn begin_upload(
+    /// Makes the checks of a begin that are no part of its command.
+    pub(super) async fn check_upload(
         &self,
         mut upload: wire::NewUpload,
-        avoid: &[NodeId],
-        context: RequestContext,
-    ) -> Result<At<BegunUpload>, ServiceError> {
+        context: &RequestContext,
+    ) -> Result<CheckedUpload, ServiceError> {
         let copies = validate::copies(self.base.settings().max_nodes_per_chunk, upload.copies)?;
         let metadata = validate::metadata(take(&mut upload.content_type), take(&mut upload.metadata))?;
         let nonce = take(&mut upload.nonce);
         let allows_plain = upload.allow_unencrypted;
         let (mut file, attributes) = validate::upload(&self.base.limits, upload)?;
-        let author = self.access.author_for(&[&file.id], |_| false, &context).await?;
-        self.access.check_place((&file.id, file.size), &context).await?;
+        let author = self.access.author_for(&[&file.id], |_| false, context).await?;
+        self.access.check_place((&file.id, file.size), context).await?;
         if !allows_plain {
-            Box::pin(self.check_forgotten_key(&file, &context)).await?;
+            Box::pin(self.check_forgotten_key(&file, context)).await?;
         }
-        let proven = self.access.proven_chunks(&file.id, &context).await?;
         let upload_id = upload_id(
             &file,
             attributes.as_ref(),
@@ -142,22 +196,34 @@ impl Files {
             context.scope.owner().as_ref(),
         );
         file.id = file.id.staged(Stage::Upload, &upload_id);
+        Ok(CheckedUpload {
+            file,
+            author,
+            copies,
+            attributes,
+            metadata,
+        })
+    }
+
+    async fn begin_upload(
+        &self,
+        upload: wire::NewUpload,
+        avoid: &[NodeId],
+        deferral: Option<&RequestContext>,
+        context: RequestContext,
+    ) -> Result<At<BegunUpload>, ServiceError> {
+        let upload = self.check_upload(upload, &context).await?;
+        let file = &upload.file;
+        let proven = self.access.proven_chunks(&file.id.public(), &context).await?;
         let placing = Placing {
-            file: &file,
-            upload_copies: Some(copies),
+            file,
+            upload_copies: Some(upload.copies),
             avoid,
-            author: &author,
+            author: &upload.author,
             scope: &context.scope,
+            deferral: deferral.filter(|_| self.may_defer(&upload)),
         };
-        let command = |registration: RegisterFile| {
-            Command::BeginUpload(BeginUpload {
-                registration,
-                attributes: attributes.clone(),
-                metadata: metadata.clone(),
-                avoid: avoid.to_vec(),
-                copies,
-            })
-        };
+        let command = |registration| Command::BeginUpload(upload.begin(registration, avoid));
         let begun = self.place_file(placing, command, None, context.deadline).await;
         let (At { index, value }, placed) = begun.inspect_err(|error| context.scope.note_rejection(error))?;
         let Response::UploadBegun { chunks } = value else {
@@ -191,8 +257,9 @@ impl Files {
             Some((id.clone(), row?.client_address().to_owned()))
         };
         let value = BegunUpload {
-            upload_id,
-            copies: PromoteFile::copies_for(copies, placed.policy_copies),
+            upload_id: file.id.parts().1.to_owned(),
+            is_deferred: placed.is_deferred,
+            copies: PromoteFile::copies_for(upload.copies, placed.policy_copies),
             wanted_copies: placed
                 .policy_copies
                 .unwrap_or(self.base.settings().replication_factor),
@@ -229,10 +296,14 @@ impl Files {
                 .access
                 .author_for(&[&source, &source.public()], |_| false, &context)
                 .await?;
+            let deferred = self.deferred_begin(commit.deferred, &context).await?;
+            let is_deferred = deferred.is_some();
+            Box::pin(self.check_commit(&source.public(), commit.rules.as_ref(), is_deferred, &context))
+                .await?;
             if context.scope.prefixes().is_some()
                 && self
                     .access
-                    .check_receipts(&source, commit.receipts, &context)
+                    .check_receipts(&source, deferred.as_deref(), commit.receipts, &context)
                     .await?
             {
                 author = Author::Trusted;
@@ -244,6 +315,7 @@ impl Files {
                     copies,
                     commit.replaces,
                     &commit.vouchers,
+                    deferred,
                     context,
                 )
                 .await;
@@ -252,6 +324,7 @@ impl Files {
                 rejection: Rejection::WrongSize { .. },
                 ..
             }) = promoted
+                && !is_deferred
                 && let Err(error) = self.base.propose(discard(source), None, deadline).await
             {
                 tracing::debug!(%error, "Cannot end a refused upload; it will expire");

@@ -211,6 +211,7 @@ impl Repairer {
                     quarantine: self.base.settings().quarantine.into(),
                     max_copies: self.base.settings().max_nodes_per_chunk,
                     is_verified: false,
+                    vouched: Default::default(),
                     order: None,
                     removed: Vec::new(),
                 });

@@ -108,6 +108,11 @@ pub(super) enum Action {
         pick: usize,
         keep_for: Millis,
     },
+    /// Begins and commits an upload with one command.
+    CommitDeferred {
+        begin: Box<BeginUpload>,
+        keep_for: Millis,
+    },
     /// Joins some of the files in any stage.
     ComposeFile {
         picks: Vec<usize>,
@@ -179,7 +184,8 @@ pub(super) fn staged() -> impl Strategy<Value = Action> {
 
 fn stages() -> impl Strategy<Value = Action> {
     prop_oneof![
-        5 => begin_upload(),
+        5 => begin_upload().prop_map(|begin| Action::Command(Command::BeginUpload(begin))),
+        3 => (begin_upload(), span()).prop_map(|(begin, keep_for)| Action::CommitDeferred { begin: Box::new(begin), keep_for }),
         4 => (node(), option::weighted(0.3, Just(ByteSize::new(7)))).prop_map(|(node, size)| Action::ConfirmAll { node, size }),
         6 => (0..4_usize, span()).prop_map(|(pick, keep_for)| Action::PromoteFile { pick, keep_for }),
         1 => (0..2_usize, option::of(span())).prop_map(|(skip, lifetime)| Action::DiscardFiles { skip, lifetime }),
@@ -201,7 +207,7 @@ fn compose_file() -> impl Strategy<Value = Action> {
     )
 }
 
-fn begin_upload() -> impl Strategy<Value = Action> {
+fn begin_upload() -> impl Strategy<Value = BeginUpload> {
     let kind = prop_oneof![4 => Just(FileKind::Regular), 1 => Just(FileKind::Link("target".to_owned()))];
     let attributes = option::of((kind, 0..2_u32)).prop_map(|attributes| {
         attributes.map(|(kind, mode)| Attributes {
@@ -217,26 +223,24 @@ fn begin_upload() -> impl Strategy<Value = Action> {
         vec(node(), 0..2),
         0..3_u32,
     );
-    fields.prop_map(|(registration, token, attributes, avoid, copies)| {
-        Action::Command(Command::BeginUpload(BeginUpload {
-            registration: RegisterFile {
-                file: registration.file.staged(Stage::Upload, token),
-                size: registration
-                    .chunks
-                    .iter()
-                    .fold(ByteSize::ZERO, |sum, chunk| sum.plus(chunk.size)),
-                ..registration
-            },
-            metadata: (copies == 1).then(|| {
-                Box::new(Metadata {
-                    content_type: token.to_owned(),
-                    ..Metadata::default()
-                })
-            }),
-            attributes,
-            avoid,
-            copies,
-        }))
+    fields.prop_map(|(registration, token, attributes, avoid, copies)| BeginUpload {
+        registration: RegisterFile {
+            file: registration.file.staged(Stage::Upload, token),
+            size: registration
+                .chunks
+                .iter()
+                .fold(ByteSize::ZERO, |sum, chunk| sum.plus(chunk.size)),
+            ..registration
+        },
+        metadata: (copies == 1).then(|| {
+            Box::new(Metadata {
+                content_type: token.to_owned(),
+                ..Metadata::default()
+            })
+        }),
+        attributes,
+        avoid,
+        copies,
     })
 }
 
@@ -740,6 +744,7 @@ fn record_inventory() -> impl Strategy<Value = Action> {
                 order,
                 removed,
                 is_verified: false,
+                vouched: Default::default(),
             }))
         })
 }

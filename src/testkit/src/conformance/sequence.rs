@@ -6,11 +6,11 @@ use proptest::collection::vec;
 use proptest::prelude::Strategy;
 use proptest::prop_oneof;
 use zephyrfs_core::command::{
-    AbandonTasks, ApplyPolicies, AssignVerifications, Command, ComposeFile, DeleteCopies, DiscardFiles,
-    ExpireNodes, ForgetExpired, ForgetReplicas, HeldChunk, Lifetimes, LocationChange, PAGE, PromoteFile,
-    RecordInventory, RecordVerifications, ReleaseChunks, RenewTasks, ReportOrder, RevokeDeletions, Source,
-    StartDeletions, TaskRef, TrimCopies, TrimPlan, UnregisterNode, UpdateChunkLocations, Verification,
-    VerificationPlan, VouchedCopy,
+    AbandonTasks, ApplyPolicies, AssignVerifications, BeginUpload, ChunkPlan, Command, ComposeFile,
+    DeleteCopies, DiscardFiles, ExpireNodes, ForgetExpired, ForgetReplicas, HeldChunk, Lifetimes,
+    LocationChange, PAGE, PromoteFile, RecordInventory, RecordVerifications, RegisterFile, ReleaseChunks,
+    RenewTasks, ReportOrder, RevokeDeletions, Source, StartDeletions, TaskRef, TrimCopies, TrimPlan,
+    UnregisterNode, UpdateChunkLocations, Verification, VerificationPlan, VouchedCopy,
 };
 use zephyrfs_core::envelope::{Envelope, Idempotency, Proposal};
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, RequestId, TaskId};
@@ -162,6 +162,7 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
             replaces: None,
             keep_for,
         }),
+        Action::CommitDeferred { begin, keep_for } => commit_deferred(begin, keep_for),
         Action::ComposeFile {
             picks,
             target,
@@ -236,20 +237,48 @@ fn compose(picks: &[usize], command: ComposeFile, model: &Model) -> Command {
     })
 }
 
-/// Returns a voucher for each copy, in any state, as the first process of its node would give it.
-fn vouchers(model: &Model) -> Vec<VouchedCopy> {
-    let voucher = |(chunk, node): (ChunkId, NodeId)| VouchedCopy {
-        size: model.chunks()[&chunk].size,
+fn commit_deferred(begin: Box<BeginUpload>, keep_for: Millis) -> Command {
+    let RegisterFile {
+        file, chunks, nodes, ..
+    } = &begin.registration;
+    let on_all_nodes = |chunk: &ChunkPlan| {
+        let vouch = |node: &NodeId| voucher(chunk.id.clone(), node.clone(), chunk.size);
+        Vec::from_iter(nodes.iter().map(vouch))
+    };
+    let commit = ComposeFile {
+        removes_sources: true,
+        copies: 1,
+        vouched: chunks.iter().flat_map(on_all_nodes).collect(),
+        ..ComposeFile::new(vec![Source::new(file.clone())], file.public(), keep_for)
+    };
+    Command::ComposeFile(ComposeFile {
+        deferred: Some(begin),
+        ..commit
+    })
+}
+
+/// Returns a voucher as the first process of its node would give it.
+fn voucher(chunk: ChunkId, node: NodeId, size: ByteSize) -> VouchedCopy {
+    VouchedCopy {
         node,
         chunk,
+        size,
         registration: 1,
         order: ReportOrder {
             incarnation: "1".to_owned(),
             sequence: 2,
             last_removal: 1,
         },
+    }
+}
+
+/// Returns a voucher for each copy, in any state.
+fn vouchers(model: &Model) -> Vec<VouchedCopy> {
+    let vouch = |(chunk, node): (ChunkId, NodeId)| {
+        let size = model.chunks()[&chunk].size;
+        voucher(chunk, node, size)
     };
-    replicas(model).take(PAGE).map(voucher).collect()
+    replicas(model).take(PAGE).map(vouch).collect()
 }
 
 fn staged_files(model: &Model) -> impl Iterator<Item = FileId> {
@@ -274,6 +303,7 @@ fn confirm_all(node: NodeId, size: Option<ByteSize>, model: &Model) -> Command {
         max_copies: 4,
         removed: Vec::new(),
         is_verified: true,
+        vouched: Default::default(),
         order: None,
     })
 }

@@ -7,6 +7,7 @@ use zephyrfs_core::row::route::is_encrypted;
 use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, UPLOAD_RATE, ZONE};
 use zephyrfs_proto::coordinator::{
     BeginUploadsResponse, ChunkOnNode, GetFileInfoResponse, IssueTicketsRequest, IssueTicketsResponse,
+    UploadChunk,
 };
 use zephyrfs_proto::rest::{
     BeginCheckedUploadRequest, BeginCheckedUploadResponse, ChunkTickets, FileAccess, NodeRecord,
@@ -19,13 +20,16 @@ use super::uploads::limits_of_rest;
 use crate::convert::Convert;
 use crate::response_message::RejectionMessage;
 use crate::rest::api_error::ApiError;
-use crate::rest::dto::FileId;
+use crate::rest::dto::{ErrorBody, FileId};
 use crate::rest::request::{FreshnessParams, JsonBody, PathId, ReadContext, Rights, WriteContext};
 use crate::rest::response::{ApiResult, JsonResponse, respond_or_reject};
 use crate::rest::state::RestState;
 
 /// A chunk on more nodes comes without them, because each costs a lookup and a ticket.
 const MAX_NODES: usize = 8;
+
+/// Chunks whose tickets come with a begin. A deferred one has no more.
+const MAX_FIRST_CHUNKS: usize = 4;
 
 pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
     OpenApiRouter::default()
@@ -35,13 +39,15 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
 
 /// Check and begin an upload
 ///
-/// Gets the limits, makes the checks, begins the upload, and issues the tickets for its first chunk. Each step needs the permission of
+/// Gets the limits, applies the rules or makes the checks, begins the upload, and issues the tickets for its first chunks. Each step needs the permission of
 /// its own route. Repeating the request is safe.
 #[utoipa::path(
     post, path = "/api/v1/uploads/checked", operation_id = "begin_checked_upload", tag = "files",
     request_body = BeginCheckedUploadRequest,
     responses(
         (status = 200, description = "The results of the checks and of the begin", body = BeginCheckedUploadResponse),
+        (status = 409, description = "A rule refuses the file.", body = ErrorBody),
+        (status = 412, description = "The file has another hash.", body = ErrorBody),
     ),
 )]
 async fn begin_checked(
@@ -54,61 +60,100 @@ async fn begin_checked(
         upload,
         avoid_nodes,
         checks,
+        rules,
+        current_hash,
+        without_begin,
+        may_defer,
     } = body;
     let files = &state.service.files;
     let file_id = upload.file_id.clone();
     let reading = rights.for_read("GetUploadLimits", None, &context).await?;
     let At { index, value: limits } = files.upload_limits(file_id.clone(), reading).await?;
-    let limits = limits_of_rest(limits, &state);
-    let failed_check = if upload.file_size > limits.max_file_size {
-        Some("limits")
-    } else {
-        let listing = rights.for_read("ListFiles", Some(index), &context).await?;
-        files.failed_check(&file_id, &checks, &listing).await?
-    };
     let mut response = BeginCheckedUploadResponse {
-        limits,
-        failed_check: failed_check.map(str::to_owned),
+        limits: limits_of_rest(limits, &state),
         ..BeginCheckedUploadResponse::default()
     };
-    if failed_check.is_some() {
+    if let Some(rules) = &rules {
+        let following = context.following(index);
+        response.notices = files
+            .check_write(file_id.clone(), rules, current_hash, &following)
+            .await?;
+    } else if current_hash.is_some() {
+        return Err(ApiError::invalid("current_hash: needs rules".to_owned()));
+    } else if upload.file_size > response.limits.max_file_size {
+        response.failed_check = Some("limits".to_owned());
+    } else {
+        let listing = rights.for_read("ListFiles", Some(index), &context).await?;
+        let failed = files.failed_check(&file_id, &checks, &listing).await?;
+        response.failed_check = failed.map(str::to_owned);
+    }
+    if without_begin || response.failed_check.is_some() {
         return Ok(JsonResponse::ok(Some(index), response));
     }
 
-    let first_chunk = upload.chunks.first().map(|chunk| chunk.hash.clone());
-    let results = files
-        .begin_uploads(vec![upload], avoid_nodes, context.clone())
-        .await?;
+    let first_chunks = Vec::from_iter(upload.chunks.iter().take(MAX_FIRST_CHUNKS).cloned());
+    let results = if may_defer {
+        files
+            .begin_or_defer(upload, avoid_nodes, index, context.clone())
+            .await?
+    } else {
+        files
+            .begin_uploads(vec![upload], avoid_nodes, context.clone())
+            .await?
+    };
     let index = results.index();
     let begun = BeginUploadsResponse::convert(results);
-    if let Some(chunk_id) = first_chunk {
-        let chunks = places_to_write(&begun, &file_id, &chunk_id);
-        response.tickets = additional_tickets(&state, &rights, &context, ChunkOperation::Write, chunks).await;
-    }
+    response.tickets = tickets_to_write(&state, &rights, &context, &begun, &file_id, &first_chunks).await;
     response.begun = Some(begun);
     Ok(JsonResponse::ok(index, response))
 }
 
-/// Returns the nodes of an upload's first chunk that want a ticket.
-fn places_to_write(begun: &BeginUploadsResponse, file_id: &str, chunk_id: &str) -> Vec<ChunkOnNode> {
-    let Some(upload) = begun.results.first() else {
-        return Vec::new();
-    };
-    let targets = upload.chunks.first().into_iter();
+/// Returns the tickets for those nodes of an upload's first chunks that want one, if the caller may have them.
+async fn tickets_to_write(
+    state: &RestState,
+    rights: &Rights,
+    request: &RequestContext,
+    begun: &BeginUploadsResponse,
+    file_id: &str,
+    chunks: &[UploadChunk],
+) -> Option<ChunkTickets> {
+    let upload = begun.results.first()?;
     let wants_ticket = |id: &&String| {
         let mut nodes = begun.nodes.iter();
         nodes.any(|node| node.node_id == **id && is_encrypted(&node.address))
     };
-    targets
-        .flat_map(|targets| targets.stored.iter().chain(&targets.assigned))
-        .filter(wants_ticket)
-        .map(|node| ChunkOnNode {
-            chunk_id: chunk_id.to_owned(),
-            node_id: node.clone(),
-            file_id: file_id.to_owned(),
-            upload_id: upload.upload_id.clone(),
-        })
-        .collect()
+    let mut places = Vec::new();
+    let mut named = Vec::new();
+    for (chunk, targets) in chunks.iter().zip(&upload.chunks) {
+        for node in targets
+            .stored
+            .iter()
+            .chain(&targets.assigned)
+            .filter(wants_ticket)
+        {
+            places.push((
+                chunk.hash.as_str().into(),
+                chunk.size.unsigned_abs(),
+                node.as_str().into(),
+            ));
+            named.push(ChunkOnNode {
+                chunk_id: chunk.hash.clone(),
+                node_id: node.clone(),
+                file_id: file_id.to_owned(),
+                upload_id: upload.upload_id.clone(),
+            });
+        }
+    }
+    if places.is_empty() {
+        return None;
+    }
+    let context = optional(rights.for_read("IssueTickets", None, request).await)?;
+    let issuing = state.service.access.tickets_of_plan(file_id, &places, &context);
+    let issued = optional(issuing.await.map_err(ApiError::from))?;
+    Some(ChunkTickets {
+        chunks: named,
+        issued: IssueTicketsResponse::convert(issued.value),
+    })
 }
 
 /// Get a file in order to read it
@@ -141,8 +186,7 @@ async fn file_access(
         // A gateway takes the tickets as proof that its caller may read, even if the nodes do not ask for them.
         let mut addresses = nodes.iter().flat_map(|node| &node.addresses);
         if context.scope.identity().is_some() || addresses.any(|address| is_encrypted(address)) {
-            access.tickets =
-                additional_tickets(&state, &rights, &context, ChunkOperation::Read, chunks).await;
+            access.tickets = tickets_to_read(&state, &rights, &context, chunks).await;
         }
         access.nodes = nodes;
     }
@@ -223,19 +267,15 @@ pub(super) async fn issue(
     })
 }
 
-/// Returns the tickets that come with another response, if the caller may have them.
-async fn additional_tickets(
+/// Returns the tickets that come with a lookup, if the caller may have them.
+async fn tickets_to_read(
     state: &RestState,
     rights: &Rights,
     request: &RequestContext,
-    operation: ChunkOperation,
     chunks: Vec<ChunkOnNode>,
 ) -> Option<ChunkTickets> {
-    if !(1..=MAX_NODES).contains(&chunks.len()) {
-        return None;
-    }
     let context = optional(rights.for_read("IssueTickets", None, request).await)?;
-    optional(issue(state, context, operation, chunks).await)
+    optional(issue(state, context, ChunkOperation::Read, chunks).await)
 }
 
 /// A client that lacks an addition asks its own route for it, and gets the error there.

@@ -34,17 +34,11 @@ pub(crate) fn refuse_exchange(id: &str) -> ClientError {
 }
 
 /// The upload explains what is wrong with its id, and a caller may write an id without the right to list its folder.
-pub(super) fn is_refused_lookup(error: &ClientError) -> bool {
+pub(crate) fn is_refused_lookup(error: &ClientError) -> bool {
     error.is_forbidden() || error.status() == Some(StatusCode::BAD_REQUEST)
 }
 
 impl Transfer {
-    /// Refuses to replace the file with this id if it is encrypted.
-    pub(crate) async fn require_plain(&self, id: &str) -> Result<(), ClientError> {
-        let replaced = self.replaced_file(id).await?;
-        replaced.as_ref().map_or(Ok(()), require_plain)
-    }
-
     /// Returns the file that an upload with this id would replace.
     pub(crate) async fn replaced_file(&self, id: &str) -> Result<Option<FileSummary>, ClientError> {
         // Unlike the list of a folder, this one never waits behind slow searches.
@@ -86,17 +80,6 @@ impl Transfer {
             "{difference}, so nothing was stored; check --encryption-key. To change the key, name the new one and then the old \
              one, or add --allow-other-key"
         )))
-    }
-
-    /// Returns the [notice](Self::key_notice) for a new entry in a folder.
-    pub(crate) async fn key_notice_for(
-        &self,
-        prefix: &str,
-        options: &StoreOptions,
-    ) -> Result<Option<String>, ClientError> {
-        let telling = self.encrypted_files_of(prefix).await?;
-        let foreign = telling.iter().find(|file| self.lacks_key_of(file));
-        foreign.map(|file| self.key_notice(file, options)).transpose()
     }
 
     /// Returns those of a folder's first files which show that it is meant to be encrypted. If it has no files yet, the nearest

@@ -107,12 +107,6 @@ fn notice(id: &str) -> String {
     )
 }
 
-/// Returns a notice if a new entry with this id would be, or be in, the look-alike of a stored one.
-pub(crate) async fn notice_for(api: &Api, id: &str) -> Result<Option<String>, ClientError> {
-    let stored = stored_spelling(api, id).await?;
-    Ok((stored != id).then(|| notice(id)))
-}
-
 /// Finds the look-alikes among the files and folders of many ids.
 #[derive(Default)]
 pub(crate) struct LookAlikes {

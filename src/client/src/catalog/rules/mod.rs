@@ -1,4 +1,6 @@
-//! The rules that clients apply before they write. The coordinator enforces only the last three.
+//! The rules of the interfaces. A write names those that it wants in its `WriteRules`, and the coordinator applies them.
+//!
+//! The modules here plan changes of whole folders from their listings, so that such a change is refused before any file is touched.
 //!
 //! | rule | command line and [`Files`](crate::Files) | browser | S3 |
 //! | --- | --- | --- | --- |
@@ -15,8 +17,6 @@
 //! | a new plain file joins only encrypted ones | with `--allow-unencrypted` | the same | the same |
 //! | a copy makes a file public | with `--allow-weaker-policy` | with `allow_weaker_policy` | with `x-amz-acl: public-read` |
 //! | a move makes a file public, or protects it less | with `--allow-weaker-policy` | after a question | has no moves |
-//!
-//! A small upload skips the lookups of these rules if the coordinator's `UploadChecks` pass. A stricter rule needs a stricter check.
 
 pub(crate) mod encryption;
 pub(crate) mod look_alikes;

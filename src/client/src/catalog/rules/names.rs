@@ -8,8 +8,6 @@ use zephyrfs_api_client::{Api, ClientError};
 
 use super::look_alikes::stored_spelling;
 use crate::catalog::folders::REQUESTS;
-use crate::transfer::Transfer;
-use crate::transfer::files::Files;
 
 /// The ids that an interface refuses for new entries.
 #[derive(Debug, Clone, Copy)]
@@ -233,38 +231,6 @@ impl Taken {
     pub(crate) fn has_prefix(&self, prefix: &String) -> bool {
         let next = self.ids.range::<String, _>(prefix..).next();
         next.is_some_and(|id| id.starts_with(prefix))
-    }
-}
-
-impl Files {
-    /// Checks that a file with this id would neither have the name of a stored folder, nor be below a stored file.
-    ///
-    /// # Errors
-    /// `Rejected` or the error of a request.
-    pub async fn check_name(&self, id: &str) -> Result<(), ClientError> {
-        let transfer = Transfer::new(self);
-        match NameRules::COMMAND_LINE.find_clash(&transfer.api, id).await? {
-            Some(clash) => Err(clash.into()),
-            None => Ok(()),
-        }
-    }
-
-    /// Checks that a new file with this id would not have the name of a stored folder. A file that has it already may be replaced.
-    ///
-    /// # Errors
-    /// `Rejected` or the error of a request.
-    pub async fn refuse_name_of_folder(&self, id: &str) -> Result<(), ClientError> {
-        let is_folder = match self.exists(&format!("{id}/")).await {
-            // These credentials may only write.
-            Err(error) if error.is_forbidden() => false,
-            exists => exists?,
-        };
-        if !is_folder || self.api().file_summary(id).await?.is_some() {
-            return Ok(());
-        }
-        Err(ClientError::Refused(format!(
-            "{id}/ is a stored folder, so a file cannot have its name; use another name, such as {id}/NAME, or delete it first"
-        )))
     }
 }
 

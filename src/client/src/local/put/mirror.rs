@@ -3,23 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_api_client::ClientError;
 use zephyrfs_api_client::api::FolderQuery;
 use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
 
 use super::local_files::{LocalFiles, LocalFolder};
+use super::named;
 use super::stamps::Stamps;
 use super::unmounted::{Emptied, MountPoints, is_users_file};
-use crate::catalog::folders::{Entry, REQUESTS};
+use crate::catalog::folders::Entry;
 use crate::catalog::rules::encryption::{folder_of, is_encrypted, refuse_exchange, require_plain};
-use crate::catalog::rules::look_alikes::{LookAlikes, notice_for};
+use crate::catalog::rules::look_alikes::LookAlikes;
 use crate::catalog::rules::names::Taken;
 use crate::content::attributes::Kind;
 use crate::put::content::HashedFile;
-use crate::put::options::StoreOptions;
 use crate::put::writer::Writer;
-use crate::transfer::Transfer;
 
 /// The stored side of the local folders.
 #[derive(Default)]
@@ -350,18 +348,12 @@ pub(super) async fn compare(
     local: &mut LocalFiles,
     stamps: &Stamps,
 ) -> Result<Comparison, ClientError> {
-    let transfer = &writer.transfer;
-    let named = named_ids(local);
-    if writer.options.keep_encrypted {
-        let files: Vec<_> = named
-            .iter()
-            .filter(|id| !id.ends_with('/'))
-            .cloned()
-            .map(Ok)
-            .collect();
-        stream::iter(files)
-            .try_for_each_concurrent(REQUESTS, |id| async move { transfer.require_plain(&id).await })
-            .await?;
+    if local.folders.is_empty() || local.has_literal_id {
+        let ids = local.files.iter().filter_map(|file| file.id.as_deref());
+        return Ok(Comparison {
+            notices: LookAlikes::among(ids).notices().collect(),
+            ..Comparison::default()
+        });
     }
     let local_ids: BTreeSet<&str> = local.files.iter().filter_map(|file| file.id.as_deref()).collect();
     let mut comparing = Comparing {
@@ -374,19 +366,9 @@ pub(super) async fn compare(
         look_alikes: LookAlikes::among(local.files.iter().filter_map(|file| file.id.as_deref())),
         result: Comparison::default(),
     };
-    if writer.compares_keys && comparing.has_content {
-        comparing.result.notices = key_notices(transfer, &named, &writer.options).await?;
-    }
-    for id in &named {
-        comparing
-            .result
-            .notices
-            .extend(notice_for(&transfer.api, id).await?);
-    }
-    if local.has_literal_id {
-        return Ok(comparing.result);
-    }
-    comparing.staying = Taken::around(&transfer.api, &named).await?;
+    let mut named = named::ids(local);
+    named.retain(|id| id.ends_with('/'));
+    comparing.staying = Taken::around(&writer.transfer.api, &named).await?;
     for folder in &local.folders {
         comparing.compare_folder(folder).await?;
     }
@@ -430,49 +412,6 @@ pub(super) async fn compare(
         .failures
         .extend(conflicts.into_iter().map(|(clash, path)| (path, clash.into())));
     Ok(result)
-}
-
-/// Returns a notice for each encrypted folder that gets a new file or folder with another key. See [`Transfer::key_notice`].
-async fn key_notices(
-    transfer: &Transfer,
-    named: &[String],
-    options: &StoreOptions,
-) -> Result<Vec<String>, ClientError> {
-    let mut folders = BTreeSet::new();
-    for id in named {
-        // A folder that is stored already is judged by its own files.
-        if let Some(folder) = folder_of(id)
-            && !folders.contains(folder)
-            && !(id.ends_with('/') && transfer.api.entries(id).has_items().await?)
-        {
-            folders.insert(folder.to_owned());
-        }
-    }
-    let notices: Vec<_> = stream::iter(folders)
-        .map(|folder: String| async move { transfer.key_notice_for(&folder, options).await })
-        .buffered(REQUESTS)
-        .try_collect()
-        .await?;
-    Ok(notices.into_iter().flatten().collect())
-}
-
-/// Returns the ids of the paths that the user has named.
-fn named_ids(local: &LocalFiles) -> Vec<String> {
-    let folders: BTreeSet<&str> = local
-        .folders
-        .iter()
-        .map(|folder| folder.prefix.as_str())
-        .collect();
-    let is_in_folder = |id: &str| {
-        id.trim_end_matches('/')
-            .match_indices('/')
-            .any(|(slash, _)| folders.contains(&id[..=slash]))
-    };
-    local
-        .files
-        .iter()
-        .filter_map(|file| file.id.clone().filter(|id| !is_in_folder(id)))
-        .collect()
 }
 
 #[cfg(test)]

@@ -3,9 +3,9 @@
 pub(crate) mod exclusions;
 pub(crate) mod local_files;
 mod mirror;
+mod named;
 mod pipe;
 mod pipeline;
-mod single;
 mod stamps;
 mod unmounted;
 
@@ -20,7 +20,6 @@ use zephyrfs_runtime::panics::blocking;
 
 use crate::catalog::folders::count_files;
 use crate::put::options::StoreOptions;
-use crate::put::source::LocalFile;
 use crate::put::writer::Writer;
 use crate::report::{Outcome, Report};
 use crate::transfer::files::Files;
@@ -119,16 +118,15 @@ impl Files {
     /// # Errors
     /// `Invalid` or the error of a request if nothing was tried. The report has the failures of single files.
     pub async fn store(&self, mut local: LocalFiles, options: &StoreOptions) -> Result<Report, ClientError> {
-        if let Some(report) = Box::pin(self.store_small(&local, options)).await? {
-            return Ok(report);
+        let mut writer = if named::is_one_small_file(&local, options) {
+            Writer::before_limits(self, options)?
+        } else {
+            Writer::new(self, options, None).await?
+        };
+        writer.rules = named::rules_of_files(&writer, &local);
+        if writer.knows_limits() {
+            named::check_all(&writer, &mut local).await?;
         }
-        if options.refuse_name_of_folder
-            && let [LocalFile { id: Some(id), .. }] = &local.files[..]
-            && local.folders.is_empty()
-        {
-            self.refuse_name_of_folder(id).await?;
-        }
-        let writer = Writer::new(self, options, None).await?;
         let transfer = &writer.transfer;
         let mut stamps = Stamps::new(&writer, &local.folders);
         let load = move || {
@@ -162,6 +160,7 @@ impl Files {
         let missing = Box::pin(storing).await?;
         let unconfirmed = unmounted::confirm(emptied, &missing, options.max_delete, &mut extra);
         writer.sum_up(&mut report);
+        named::settle_refusals(&writer, &mut report)?;
 
         let mut failures = report.failures.iter();
         if failures.all(|(path, error)| has_vanished(path.as_ref(), error, &local.folders)) {

@@ -2,9 +2,10 @@
 
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, BufReader};
 use zephyrfs_api_client::ClientError;
+use zephyrfs_proto::coordinator::WriteRules;
 
 use super::local_files::LocalFiles;
-use crate::catalog::rules::encryption::folder_of;
+use super::named::{self, as_refusal};
 use crate::content::budget::{Budget, BudgetSizes};
 use crate::content::spool::Spool;
 use crate::put::chunker::Schedule;
@@ -89,19 +90,18 @@ impl Files {
         reader: impl AsyncRead + Unpin,
         options: &StoreOptions,
     ) -> Result<Report, ClientError> {
-        let writer = Writer::new(self, options, Some(id)).await?;
-        if writer.options.keep_encrypted {
-            writer.transfer.require_plain(id).await?;
-        }
+        let mut writer = Writer::new(self, options, Some(id)).await?;
+        let names = match (options.refuse_name_clash, options.refuse_name_of_folder) {
+            (true, _) => WriteRules::PATHS,
+            (false, true) => WriteRules::LITERAL,
+            (false, false) => "",
+        };
+        let rules = writer.rules_with(names);
+        named::check(&writer, id, rules.clone())
+            .await
+            .map_err(as_refusal)?;
+        writer.rules = Some(rules);
         let mut report = Report::default();
-        if writer.compares_keys
-            && !options.dry_run
-            && let Some(folder) = folder_of(id)
-        {
-            report
-                .notices
-                .extend(writer.transfer.key_notice_for(folder, options).await?);
-        }
         let mut reader = BufReader::new(reader);
         let start = reader.fill_buf().await;
         let is_empty = start
@@ -120,7 +120,7 @@ impl Files {
             reader,
             budget: budget.clone(),
             size: 0,
-            max_size: writer.limits.max_file_size.unsigned_abs(),
+            max_size: writer.limits().max_file_size.unsigned_abs(),
         };
         if options.dry_run {
             let whole = pipe.next_segment(u64::MAX).await?;
@@ -139,7 +139,7 @@ impl Files {
                 report.has_misleading_id = blake3::Hash::from_hex(id).is_ok_and(|named| named != stored.hash);
                 report.add(id.to_owned(), stored.size, stored.outcome);
             }
-            Err(error) => report.failures.push((id.to_owned(), error)),
+            Err(error) => report.failures.push((id.to_owned(), as_refusal(error))),
         }
         stream.writer.sum_up(&mut report);
         Ok(report)

@@ -23,7 +23,7 @@ use crate::content::attributes::Kind;
 use crate::content::chunking::ChunkFormat;
 use crate::put::chunker::Chunker;
 use crate::put::content::HashedFile;
-use crate::put::requests::{Commit, only};
+use crate::put::requests::Commit;
 use crate::put::source::LocalFile;
 use crate::put::upload::Upload;
 use crate::put::writer::Writer;
@@ -53,6 +53,8 @@ struct Pipeline<'w> {
     /// The stored files that need no upload if the local ones are equal.
     healthy: &'w HashMap<String, Healthy>,
     stamps: Arc<Stamps>,
+    /// There is only one file, so no requests can be shared.
+    is_alone: bool,
     /// The contents that the caller looks for, and that no local file has had so far.
     sought: Mutex<HashSet<blake3::Hash>>,
     report: Mutex<&'w mut Report>,
@@ -88,6 +90,7 @@ pub(super) async fn store_all(
         writer,
         healthy: &healthy,
         stamps: Arc::new(stamps),
+        is_alone: files.len() == 1,
         sought: Mutex::new(sought),
         report: Mutex::new(report),
     };
@@ -108,25 +111,6 @@ pub(super) async fn store_all(
     let notice = blocking(move || stamps.save()).await?;
     pipeline.report.lock().notices.extend(notice);
     Ok(pipeline.sought.into_inner())
-}
-
-/// Sends and commits one upload that has begun.
-pub(super) async fn complete(writer: &Writer, mut upload: Upload<'_>) -> Report {
-    let mut report = Report::default();
-    let pipeline = Pipeline {
-        writer,
-        healthy: &HashMap::new(),
-        stamps: Arc::default(),
-        sought: Mutex::default(),
-        report: Mutex::new(&mut report),
-    };
-    let commit = match upload.send().await {
-        Ok(()) => only(Upload::commit_all(writer, std::slice::from_ref(&upload)).await),
-        Err(error) => Err(error),
-    };
-    pipeline.finish(upload, commit).await;
-    writer.sum_up(&mut report);
-    report
 }
 
 impl<'w> Pipeline<'w> {
@@ -182,7 +166,7 @@ impl<'w> Pipeline<'w> {
 
     /// Fails for a file that the coordinator would refuse, so that it is not read in vain.
     async fn chunker_for(&self, file: &LocalFile) -> Result<Chunker, ClientError> {
-        let mut limits = self.writer.limits;
+        let mut limits = self.writer.limits();
         if let Some(id) = &file.id {
             let max_length = limits.max_file_id_length.unsigned_abs();
             if id.len() as u64 > max_length {
@@ -255,7 +239,13 @@ impl<'w> Pipeline<'w> {
         let mut waiting = Vec::new();
         while !waiting.is_empty() || hashed.recv_many(&mut waiting, BATCH).await > 0 {
             let mut batch = self.take_batch(&mut waiting);
-            let results = Upload::begin_all(self.writer, &mut batch).await;
+            let results = match &mut batch[..] {
+                [upload] if self.is_alone => {
+                    upload.ask_for_vouchers();
+                    vec![Box::pin(upload.begin()).await]
+                }
+                all => Upload::begin_all(self.writer, all).await,
+            };
             for (upload, result) in batch.into_iter().zip(results) {
                 match result {
                     Ok(()) => pass_on(&next, upload).await,

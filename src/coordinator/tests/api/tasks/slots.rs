@@ -194,6 +194,7 @@ async fn two_of_three(leader: &Leader, id: &str, count: usize) {
             quarantine: Millis::from_seconds(60),
             max_copies: 10,
             is_verified: false,
+            vouched: Default::default(),
             order: None,
             removed: Vec::new(),
         };

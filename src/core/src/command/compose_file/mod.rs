@@ -2,16 +2,18 @@
 
 mod attributes;
 mod checks;
+mod deferred;
 mod folder_rename;
+mod steps;
 #[cfg(test)]
 mod tests;
 mod vouchers;
 
 use serde::{Deserialize, Serialize};
 
-use super::Author;
 use super::draft::{Draft, is_kept};
 use super::register_file::check_replaced;
+use super::{Author, BeginUpload};
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::gate::versions::has_same_sizes;
@@ -23,6 +25,7 @@ use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 pub use checks::confirmed_copies;
 pub use folder_rename::FolderRename;
+use steps::Steps;
 pub use vouchers::VouchedCopy;
 
 /// Joins the content of files in any stage. A file that the result replaces becomes a deleted version.
@@ -61,6 +64,9 @@ pub struct ComposeFile {
     /// This move begins the rename of a whole folder.
     #[serde(default, rename = "begins_rename@17")]
     pub begins_rename: Option<Box<FolderRename>>,
+    /// Begins one of the sources in the same decision.
+    #[serde(default, rename = "deferred@17")]
+    pub deferred: Option<Box<BeginUpload>>,
 }
 
 /// A source of a composition.
@@ -150,6 +156,7 @@ impl ComposeFile {
             vouched: Vec::new(),
             restores_earlier_name: false,
             begins_rename: None,
+            deferred: None,
         }
     }
 
@@ -163,12 +170,20 @@ impl ComposeFile {
         });
         let file_chunks: Vec<_> = sources.chain([(self.target.clone(), usize::MAX)]).collect();
         let files: Vec<_> = file_chunks.iter().map(|(file, _)| file.clone()).collect();
+        // The rest of what a begin reads belongs to its upload, which is a source.
+        let begin = self
+            .deferred
+            .as_ref()
+            .map(|begin| begin.reads())
+            .unwrap_or_default();
         ReadSet {
             sharers: Some(files.clone()),
             file_policies: files,
             file_chunks,
             copy_nodes: true,
-
+            nodes: begin.nodes,
+            files: begin.files,
+            chunks: begin.chunks,
             ..ReadSet::default()
         }
     }
@@ -182,9 +197,20 @@ impl ComposeFile {
     }
 
     pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
-        vouchers::decide_with(&self.vouched, (view, context), |view| {
-            self.compose(id, view, context)
-        })
+        if self.deferred.is_none() && self.vouched.is_empty() {
+            return self.compose(id, view, context);
+        }
+        let mut steps = Steps::new(view);
+        if let Some(begin) = &self.deferred {
+            steps.apply(self.begin(begin, id, view, context)?);
+        }
+        for copy in &self.vouched {
+            if let Some(report) = copy.as_report(&steps.view, context) {
+                steps.apply(report);
+            }
+        }
+        let effects = self.compose(id, &steps.view, context)?;
+        Ok(steps.finish(effects))
     }
 
     fn compose(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {

@@ -1,15 +1,11 @@
 //! Records the copies for which a commit brings vouchers, in the same decision.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use crate::command::{HeldChunk, RecordInventory, ReportOrder};
 use crate::context::Context;
-use crate::effects::{Effects, Mutation};
+use crate::effects::Effects;
 use crate::id::{ChunkId, NodeId};
-use crate::rejection::Rejection;
 use crate::row::capability::REGISTRATION;
 use crate::row::{CopyState, Form};
 use crate::units::{ByteSize, Millis};
@@ -35,7 +31,7 @@ pub struct VouchedCopy {
 
 impl VouchedCopy {
     /// Returns the effects of the node's own report; `None` if the voucher does not count.
-    fn as_report(&self, view: &View, context: &Context) -> Option<Effects> {
+    pub(super) fn as_report(&self, view: &View, context: &Context) -> Option<Effects> {
         let registration = view.nodes.get(&self.node)?.capabilities.get(REGISTRATION)?;
         let state = view.chunks.get(&self.chunk)?.state_on(&self.node);
         if registration.parse() != Ok(self.registration) || state != Some(CopyState::Assigned) {
@@ -55,6 +51,7 @@ impl VouchedCopy {
             removed: Vec::new(),
             order: Some(self.order.clone()),
             is_verified: true,
+            vouched: Default::default(),
             // These two concern only copies that were not assigned.
             quarantine: Millis::new(0),
             max_copies: 0,
@@ -63,69 +60,17 @@ impl VouchedCopy {
     }
 }
 
-/// The rows that a report can change.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
-    Chunk(ChunkId),
-    Node(NodeId),
-    Task(NodeId, ChunkId),
-}
-
-impl Key {
-    fn of(mutation: &Mutation) -> Option<Self> {
-        match mutation {
-            Mutation::PutChunk(id, _) | Mutation::DeleteChunk(id) => Some(Self::Chunk(id.clone())),
-            Mutation::PutNode(id, _) => Some(Self::Node(id.clone())),
-            Mutation::PutTask(node, chunk, _) | Mutation::DeleteTask(node, chunk) => {
-                Some(Self::Task(node.clone(), chunk.clone()))
-            }
-            _ => None,
-        }
-    }
-}
-
-/// Makes a decision as if the nodes had reported these copies just before. A rejection records none of them.
-pub(super) fn decide_with(
-    copies: &[VouchedCopy],
-    (view, context): (&View, &Context),
-    decide: impl FnOnce(&View) -> Result<Effects, Rejection>,
-) -> Result<Effects, Rejection> {
-    if copies.is_empty() {
-        return decide(view);
-    }
-    let mut view = view.clone();
-    let mut reported = Vec::new();
-    for copy in copies {
-        let report = copy.as_report(&view, context);
-        for mutation in report.into_iter().flat_map(|effects| effects.mutations) {
-            match &mutation {
-                Mutation::PutChunk(id, row) => drop(view.chunks.insert(id.clone(), row.clone())),
-                Mutation::PutNode(id, row) => drop(view.nodes.insert(id.clone(), Arc::from(row.clone()))),
-                _ => {}
-            }
-            reported.push(mutation);
-        }
-    }
-    let mut effects = decide(&view)?;
-    // Each row may have only one mutation, and the last one contains the earlier ones.
-    let mut written: BTreeSet<Key> = effects.mutations.iter().filter_map(Key::of).collect();
-    let is_last = |mutation: &Mutation| Key::of(mutation).is_none_or(|key| written.insert(key));
-    effects
-        .mutations
-        .extend(reported.into_iter().rev().filter(is_last));
-    Ok(effects)
-}
-
 #[cfg(test)]
 mod tests {
     use super::VouchedCopy;
     use crate::command::{
-        Author, BeginUpload, Command, LocationChange, PromoteFile, RecordInventory, ReportOrder,
+        Author, BeginUpload, Command, ComposeFile, HeldChunk, LocationChange, PromoteFile, RecordInventory,
+        ReportOrder, Source,
     };
     use crate::id::{FileId, Stage};
     use crate::row::CopyState;
     use crate::row::capability::{CHUNKS_HTTP, INCARNATION, REGISTRATION};
-    use crate::testing::{NewFile, World, locations, register};
+    use crate::testing::{NewFile, World, delete_copies, locations, register};
     use crate::units::{ByteSize, Millis};
     use crate::{Rejection, Response};
 
@@ -148,24 +93,32 @@ mod tests {
         world.apply(Command::RegisterNode(command)).unwrap();
     }
 
-    /// An upload has assigned the chunk `c` to `n1` and `n2`, but not to `n3`.
-    fn world() -> World {
+    fn without_upload() -> World {
         let mut world = World::with_nodes([]);
         for node in ["n1", "n2", "n3"] {
             register_process(&mut world, node, "7", "1");
         }
+        world
+    }
+
+    fn begin() -> BeginUpload {
         let file = NewFile::new(upload().as_str(), ["c"]).with(|file| file.size = ByteSize::new(100));
         let Command::RegisterFile(registration) = file.on(["n1", "n2"]).into() else {
             unreachable!()
         };
-        let begin = BeginUpload {
+        BeginUpload {
             registration,
             attributes: None,
             avoid: Vec::new(),
             copies: 0,
             metadata: None,
-        };
-        world.apply(Command::BeginUpload(begin)).unwrap();
+        }
+    }
+
+    /// An upload has assigned the chunk `c` to `n1` and `n2`, but not to `n3`.
+    fn world() -> World {
+        let mut world = without_upload();
+        world.apply(Command::BeginUpload(begin())).unwrap();
         world
     }
 
@@ -209,6 +162,7 @@ mod tests {
             max_copies: 3,
             order: Some(order(sequence, sequence)),
             is_verified: true,
+            vouched: Default::default(),
         }))
     }
 
@@ -271,5 +225,90 @@ mod tests {
         };
         let refused = commit(&mut world(), vec![larger("n1"), larger("n2")]);
         assert!(matches!(refused, Err(Rejection::WrongSize { .. })), "{refused:?}");
+    }
+
+    fn commit_deferred(world: &mut World, nodes: &[&str]) -> Result<Response, Rejection> {
+        world.apply(Command::ComposeFile(ComposeFile {
+            removes_sources: true,
+            deferred: Some(Box::new(begin())),
+            vouched: nodes.iter().copied().map(voucher).collect(),
+            ..ComposeFile::new(vec![Source::new(upload())], "f".into(), Millis::new(0))
+        }))
+    }
+
+    /// Has a node report the chunk for which it has given a voucher.
+    fn follow_voucher(world: &mut World, node: &str) {
+        let report = RecordInventory {
+            node: node.into(),
+            held: vec![HeldChunk::whole("c".into(), "c".into(), ByteSize::new(100))],
+            missing: Vec::new(),
+            removed: Vec::new(),
+            quarantine: Millis::new(1_000),
+            max_copies: 3,
+            order: Some(order(5, 0)),
+            is_verified: true,
+            vouched: ["c".into()].into(),
+        };
+        world.apply(Command::RecordInventory(report)).unwrap();
+    }
+
+    #[test]
+    fn deferred_begin_leaves_the_same_rows_as_a_recorded_one() {
+        let mut recorded = world();
+        commit(&mut recorded, vec![voucher("n1"), voucher("n2")]).unwrap();
+        let mut deferred = without_upload();
+        commit_deferred(&mut deferred, &["n1", "n2"]).unwrap();
+        assert_eq!(
+            Vec::from_iter(deferred.model().files().keys()),
+            [&FileId::from("f")]
+        );
+        let [one, other] = [recorded, deferred].map(|world| world.chunk("c").unwrap());
+        assert_eq!(
+            (one.home, one.sharers, one.replicas),
+            (other.home, other.sharers, other.replicas)
+        );
+    }
+
+    #[test]
+    fn refused_commit_records_no_deferred_begin() {
+        let mut world = without_upload();
+        let refused = commit_deferred(&mut world, &["n1", "n3"]);
+        assert!(
+            matches!(refused, Err(Rejection::TooFewCopies { confirmed: 1, .. })),
+            "{refused:?}"
+        );
+        assert!(world.model().files().is_empty() && world.chunk("c").is_none());
+    }
+
+    #[test]
+    fn chunk_of_a_deferred_upload_is_garbage_until_its_commit() {
+        let mut world = without_upload();
+        follow_voucher(&mut world, "n1");
+        let garbage = world.chunk("c").unwrap();
+        assert!(!garbage.is_referenced() && !garbage.is_unknown());
+        commit_deferred(&mut world, &["n2"]).unwrap();
+        assert!(world.chunk("c").unwrap().is_referenced());
+    }
+
+    #[test]
+    fn deferred_commit_counts_no_copy_that_was_collected_meanwhile() {
+        let mut world = without_upload();
+        follow_voucher(&mut world, "n2");
+        world.advance(Millis::new(1));
+        world.apply(delete_copies(&["c"], world.now())).unwrap();
+        assert_eq!(
+            world.chunk("c").unwrap().state_on(&"n2".into()),
+            Some(CopyState::Deleting)
+        );
+        for has_reported in [false, true] {
+            if has_reported {
+                remove(&mut world, "c", 6).unwrap();
+            }
+            let refused = commit_deferred(&mut world, &["n1", "n2"]);
+            assert!(
+                matches!(refused, Err(Rejection::TooFewCopies { confirmed: 1, .. })),
+                "{refused:?}"
+            );
+        }
     }
 }

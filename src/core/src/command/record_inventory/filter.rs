@@ -86,6 +86,7 @@ mod tests {
                         quarantine: Millis::new(1),
                         max_copies,
                         is_verified: false,
+                        vouched: Default::default(),
                         order: None,
                         removed: Vec::new(),
                     };

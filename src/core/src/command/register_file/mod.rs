@@ -226,7 +226,10 @@ impl RegisterFile {
     }
 
     /// Returns the chunks of the file in their order.
-    fn listed_chunks(&self) -> Result<Vec<FileChunk>, Rejection> {
+    ///
+    /// # Errors
+    /// [`Rejection::DuplicateChunk`].
+    pub fn listed_chunks(&self) -> Result<Vec<FileChunk>, Rejection> {
         let duplicate = |id: &ChunkId| Rejection::DuplicateChunk { chunk: id.clone() };
         let mut ids = BTreeSet::new();
         let mut last_index = None;
@@ -382,7 +385,10 @@ impl RegisterFile {
 }
 
 /// Checks that a file is the version that the client knows. Another client may have replaced it.
-pub(super) fn check_replaced(
+///
+/// # Errors
+/// [`Rejection::FileChanged`].
+pub fn check_replaced(
     file: &FileId,
     replaces: Option<&ContentHash>,
     known: Option<&FileRow>,

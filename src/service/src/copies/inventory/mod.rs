@@ -431,6 +431,7 @@ impl Inventory {
             missing,
             removed: Vec::new(),
             is_verified: false,
+            vouched: Default::default(),
             order: self.order.clone(),
             quarantine: settings.quarantine.into(),
             max_copies: settings.max_nodes_per_chunk,
