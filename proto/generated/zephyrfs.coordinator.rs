@@ -3051,7 +3051,7 @@ pub struct PurgeVersionsResponse {
     #[serde(default)]
     #[schema(required)]
     pub next_page_token: ::core::option::Option<::prost::alloc::string::String>,
-    /// Earlier and later names of the folder. Their history loses some of these versions too.
+    /// Files and folders with other names whose history loses some of these versions too, because of a rename. Each page has its own.
     #[prost(string, repeated, tag = "7")]
     #[serde(default)]
     #[schema(required)]

@@ -250,10 +250,10 @@ fn render_change(
     let is_unused = effect.is_none()
         && policy
             .as_ref()
-            .is_some_and(|policy| policy.files == 0 && !policy.is_pending);
+            .is_some_and(|policy| policy.files == 0 && policy.history_bytes == 0 && !policy.is_pending);
     let mut text = policy.map_or_else(String::new, |policy| render_list(vec![policy]) + "\n");
     if is_unused {
-        text += "No files fall under this policy yet. Check the prefix if you expected some.\n";
+        text += "No current files fall under this policy. Check the prefix if you expected some.\n";
     }
     if let Some(effect) = effect {
         let bound = if effect.is_complete { "" } else { "at least " };

@@ -128,9 +128,21 @@ impl<'v> Retention<'v> {
         self.rule(stage, id, false).0
     }
 
+    /// Returns the longest time for which any version is kept.
+    fn longest_retention(&self) -> Millis {
+        let rows = self.policies.0.values();
+        let spared = |row: &PolicyRow| row.version_reprieve.map(|reprieve| reprieve.lifetime);
+        rows.filter_map(|row| row.settings.keep_deleted.max(spared(row)))
+            .fold(self.default_retention(true), Millis::max)
+    }
+
     /// Returns the earliest time at which a file in any stage expires; `None` if it does not.
     pub fn end(&self, file: &FileId, row: &FileRow) -> Option<Timestamp> {
         let start = idle_since(file, row);
+        // A link may lead to versions under any policy, through further links.
+        if row.provenance.fate == Fate::Purged && row.links_names(file) {
+            return Some(start.plus(self.longest_retention()));
+        }
         // A trace marks a gap in the history, so it lasts as long as any version around it.
         let lasts_long = row.is_uploaded() || row.provenance.fate == Fate::Purged;
         let (lifetime, reprieves) = self.rule(file.stage(), file.parts().0, lasts_long);

@@ -91,6 +91,33 @@ async fn full_budget_refuses_writes_until_an_operator_purges_the_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn commands_name_what_a_rename_connects() {
+    let network = StorageNetwork::start_with(2, &[SAMPLE_GRACE]).await;
+    network.store_versions("r/report", 100, 2).await;
+    network.ask("file move r/report s/january").await;
+    for name in ["r/report", "r/"] {
+        let question = network.refusal_of(&format!("file purge {name}")).await;
+        assert!(question.contains("history of s/january."), "{question}");
+    }
+    let question = network.refusal_of("file purge s/january").await;
+    assert!(question.contains("history of r/report."), "{question}");
+    assert_eq!(network.versions_in("s/january").await.len(), 1);
+
+    let gap = network.refusal_of("file get s/january --at 1h --to @out").await;
+    assert!(gap.contains("/january\"") || gap.contains("/report\""), "{gap}");
+    let policy = ["policy", "set", "r/", "--keep-deleted", "90d", "-o", "table"];
+    until_ok("the policy is not called unused", async || {
+        let shown = network.run(&policy).await.stdout;
+        let is_right = shown.contains("applied") && !shown.contains("fall under");
+        is_right.then_some(()).ok_or(shown)
+    })
+    .await;
+
+    assert_eq!(network.ask("file purge r/report --yes").await["versions"], 2);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn folder_with_many_versions_is_purged_and_checked_across_pages() {
     let network = StorageNetwork::start_with(2, &[SAMPLE_GRACE]).await;
     fs::create_dir(network.path("d")).unwrap();

@@ -134,8 +134,8 @@ fields!(staged: StagedFile => {
 });
 
 fields!(purged: PurgedVersions => {
-    other_names,
     versions, bytes, has_current, next_page_token,
+    other_names: Vec::from_iter(purged.other_names),
     success: true,
     message: "versions purged",
 } for wire::PurgeVersionsResponse);

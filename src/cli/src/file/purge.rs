@@ -1,5 +1,6 @@
 //! `coordinator file purge`: discards versions for good.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
@@ -14,6 +15,9 @@ use crate::{display, question, values};
 
 /// The coordinator works on a folder for a part of each request's time.
 const FOLDER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A message names this many of the other files and folders that lose history.
+const NAMES_SHOWN: usize = 10;
 
 /// Options of `file purge`.
 #[derive(Debug, Args)]
@@ -30,7 +34,7 @@ pub(crate) struct PurgeArgs {
     /// Change nothing, and count the versions
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before a folder is purged
+    /// Do not ask before a folder is purged, or the history of another name
     #[arg(long)]
     yes: bool,
 }
@@ -44,8 +48,8 @@ struct PurgedFolder {
     /// Current files, links and folders.
     deleted: usize,
     deleted_bytes: u64,
-    /// Earlier and later names of the folder.
-    other_names: Vec<String>,
+    /// Files and folders with other names that lose history.
+    other_names: BTreeSet<String>,
 }
 
 /// Runs the command.
@@ -67,23 +71,40 @@ pub(super) async fn run(args: PurgeArgs, session: &mut Session<'_>) -> Result<()
 }
 
 async fn purge_file(
-    PurgeArgs { id, dry_run, .. }: PurgeArgs,
+    PurgeArgs { id, dry_run, yes, .. }: PurgeArgs,
     session: &mut Session<'_>,
 ) -> Result<(), CliError> {
     let name = display::text(&id);
     let render = |purged: PurgeVersionsResponse| {
         let verb = if dry_run { "Would purge" } else { "Purged" };
         let mut text = format!("{verb} {} of {name}\n", versions(purged.versions));
+        text += &shared_history(&purged.other_names);
         if purged.has_current {
             text.push_str("The current file stays. To remove it too, delete it and purge again.\n");
         }
         text
     };
-    let request = PurgeVersionsRequest {
-        file_id: id,
+    let request = |dry_run| PurgeVersionsRequest {
+        file_id: id.clone(),
         dry_run,
         ..PurgeVersionsRequest::default()
     };
+    if !dry_run && !yes {
+        let trial = request(true);
+        match session.send(session.api().purge_versions(&trial)).await {
+            Ok(response) => {
+                let planned = response.read()?;
+                if !planned.other_names.is_empty() {
+                    let plan = format!("{} of {name}", versions(planned.versions));
+                    confirm(&plan, &shared_history(&planned.other_names))?;
+                }
+            }
+            // The purge itself reports that.
+            Err(CliError::NotFound(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let request = request(dry_run);
     let purged = session.show(session.api().purge_versions(&request), render).await;
     if matches!(purged, Err(CliError::NotFound(_))) {
         session.output.note("to purge a folder, add a final slash");
@@ -94,7 +115,7 @@ async fn purge_file(
 async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(), CliError> {
     session.set_default_timeout(FOLDER_TIMEOUT);
     let folder = format!("{}/", args.id.strip_suffix('/').unwrap_or(&args.id));
-    let mut name = display::escaped(&folder);
+    let name = display::escaped(&folder);
     if args.delete && folder == "/" {
         return Err(CliError::Local(
             "--delete would erase all files of the cluster; name a folder".to_owned(),
@@ -122,21 +143,16 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
             "{name} has no versions to purge; see `coordinator file list --deleted`"
         )));
     }
-    if !planned.other_names.is_empty() {
-        let others = display::escaped(&planned.other_names.join(", "));
-        name = format!("{name}, including the history that it shares with {others} through a rename");
-    }
+    let shared = shared_history(&planned.other_names);
     let plan = planned.describe(&name);
     let remainder = if args.delete { "" } else { "Current files stay.\n" };
     if args.dry_run {
         return session
             .output
-            .result(&planned, |_| format!("Would purge {plan}\n{remainder}"));
+            .result(&planned, |_| format!("Would purge {plan}\n{shared}{remainder}"));
     }
-    if !args.yes && !question::confirm(&format!("Purge {plan}? This cannot be undone.")) {
-        return Err(CliError::Rejected(format!(
-            "this would destroy {plan} for good; nothing was changed. To confirm, add --yes"
-        )));
+    if !args.yes {
+        confirm(&plan, &shared)?;
     }
     if planned.deleted > 0 {
         let deletion = session.catalogue()?.delete_folder(&folder, false).await?;
@@ -159,10 +175,38 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
             count => format!("Deleted current entries: {count}\n"),
         };
         format!(
-            "{deleted}Purged {} ({size}) of {name}\n{remainder}",
-            versions(purged.versions)
+            "{deleted}Purged {} ({size}) of {name}\n{}{remainder}",
+            versions(purged.versions),
+            shared_history(&purged.other_names)
         )
     })
+}
+
+/// Asks before anything is destroyed. `shared` is the result of [`shared_history`].
+fn confirm(plan: &str, shared: &str) -> Result<(), CliError> {
+    let loss = format!("would destroy {plan} for good.\n{shared}");
+    if question::confirm(&format!("This {loss}Continue?")) {
+        return Ok(());
+    }
+    Err(CliError::Rejected(format!(
+        "this {loss}Nothing was changed. To confirm, add --yes"
+    )))
+}
+
+/// Returns a line that names the other files and folders that lose history, if there are any. The names must be sorted.
+fn shared_history<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+    let mut names: Vec<&str> = names.into_iter().map(String::as_str).collect();
+    // A folder stands for everything in it.
+    names.dedup_by(|name, folder| folder.ends_with('/') && name.starts_with(*folder));
+    if names.is_empty() {
+        return String::new();
+    }
+    let more = names.split_off(names.len().min(NAMES_SHOWN)).len();
+    let mut list = display::escaped(&names.join(", "));
+    if more > 0 {
+        list = format!("{list} and {more} more");
+    }
+    format!("Because of renames, that includes history of {list}.\n")
 }
 
 /// Purges or counts all pages of a folder's versions.
@@ -185,7 +229,7 @@ async fn purge_versions(
             .read()?;
         total.versions = total.versions.saturating_add(page.versions);
         total.bytes = total.bytes.saturating_add(page.bytes);
-        total.other_names = page.other_names;
+        total.other_names.extend(page.other_names);
         if page.next_page_token.is_none() {
             return Ok(total);
         }
@@ -216,4 +260,20 @@ impl PurgedFolder {
 fn versions(count: i64) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{count} version{plural}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::shared_history;
+
+    #[test]
+    fn long_list_of_other_names_ends_with_a_count() {
+        let mut names = vec!["a/".to_owned(), "a/inside".to_owned()];
+        names.extend((10..30).map(|number| format!("b{number}")));
+        let line = shared_history(&names);
+        assert!(
+            line.contains("of a/, b10,") && line.ends_with("b18 and 11 more.\n"),
+            "{line}"
+        );
+    }
 }

@@ -159,30 +159,8 @@ impl Transfer {
             }
             file => past.versions.extend(file?),
         }
-        let is_new_name = past
-            .versions
-            .values()
-            .all(|version| version.is_later && !version.follows_gap);
         past.versions.retain(|_, version| !version.passed_through);
-        if with_later && is_new_name {
-            past.versions.extend(self.under_earlier_name(id, &pinned).await?);
-        }
         Ok(past)
-    }
-
-    /// Returns what a file or a folder was at a moment at which it had another name. Lists with later versions leave that out.
-    async fn under_earlier_name(&self, id: &str, moment: &Moment) -> Result<Versions, ClientError> {
-        let folder = self.folder_versions(id, When::At(moment)).await;
-        let file = self.file_versions(id, When::At(moment)).await;
-        let mut versions = Versions::new();
-        for found in [folder.map(|folder| folder.versions), file] {
-            match found {
-                // The later versions are then all that is left.
-                Err(error) if is_gone(&error) => {}
-                found => versions.extend(found?),
-            }
-        }
-        Ok(versions)
     }
 
     /// Restores a file or a folder. Without `options.at`, a file that has no version of the moment gets its next one.

@@ -385,8 +385,6 @@ pub(crate) struct Version {
     /// It came after the requested moment, and was moved away.
     pub(crate) passed_through: bool,
     pub(crate) follows_gap: bool,
-    /// It came after the requested moment.
-    pub(crate) is_later: bool,
 }
 
 impl Version {
@@ -401,7 +399,6 @@ impl Version {
             since: entry.since_millis,
             passed_through: entry.is_later && entry.is_moved,
             follows_gap: entry.follows_gap,
-            is_later: entry.is_later,
         }
     }
 

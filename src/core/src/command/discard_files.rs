@@ -68,10 +68,14 @@ impl DiscardFiles {
                     draft.retire(proposal, id, keep_for, Fate::Removed);
                 }
                 // Forgetting a registered file's version would cut the longer history of uploaded files short.
+                // The link to an earlier name outlasts its version too.
                 (Stage::Deleted, Some(lifetimes))
                     if Retention::new(view, lifetimes).end(id, &row.purged()) > Some(context.now) =>
                 {
                     let version = row.clone();
+                    if version.is_uploaded() && version.provenance.fate != Fate::Updated {
+                        forget(&mut draft.view, id.parts().0, since);
+                    }
                     draft.put_file(id, version.purged());
                     draft.release(id, &version, since);
                 }

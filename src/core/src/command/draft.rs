@@ -39,6 +39,9 @@ impl<'v> Draft<'v> {
 
     /// Returns true if a change of this file concerns a policy.
     pub(super) fn is_needed(file: &FileId, view: &View) -> bool {
+        if view.files.get(file).is_some_and(|row| row.links_names(file)) {
+            return true;
+        }
         let had_policy = |row: &FileRow| row.policies != AppliedPolicies::default();
         view.policies.applied_to(file) != AppliedPolicies::default()
             || view.files.get(file).is_some_and(had_policy)
@@ -109,9 +112,44 @@ impl<'v> Draft<'v> {
             .filter(|row| is_kept(file, row, keep_for, (self.before, self.context)));
         if let Some(mut row) = kept.cloned() {
             row.provenance.fate = fate;
+            row.provenance.moved_to = self.new_name(file);
             self.keep_version(proposal, file, &row);
         }
         self.delete_file(file, self.context.now);
+    }
+
+    /// Returns the id to which this command has moved a file. A folder has a record of its own.
+    fn new_name(&self, file: &FileId) -> Option<FileId> {
+        let is_target = |(id, row): &(&FileId, &FileRow)| {
+            let from = row.provenance.moved_from.as_ref();
+            id.is_current() && from.is_some_and(|from| from.id == *file && from.at == self.context.now)
+        };
+        let (target, _) = self.view.files.iter().find(is_target)?;
+        (!file.as_str().ends_with('/')).then(|| target.clone())
+    }
+
+    /// Leaves a trace of each moved file that ends without a version, because its earlier name may still have some.
+    fn keep_links(&mut self) {
+        let before = self.before;
+        let now = self.context.now;
+        for (file, old) in &before.files {
+            if !file.is_current() || !old.links_names(file) {
+                continue;
+            }
+            let has_link = |(id, row): (&FileId, &FileRow)| {
+                row.provenance.moved_from == old.provenance.moved_from && id.parts().0 == file.as_str()
+            };
+            if self.view.files.iter().any(has_link) {
+                continue;
+            }
+            // It has no duration, so it hides no other version.
+            let mut trace = old.purged();
+            trace.policies = AppliedPolicies::default();
+            trace.provenance.restored_at = Some(now);
+            trace.provenance.named_since = Some(old.named_since());
+            trace.provenance.moved_to = self.new_name(file);
+            self.put_file(&file.deleted(now, RequestId::from_bytes([0; 16])), trace);
+        }
     }
 
     /// Keeps a file that is deleted or replaced as a deleted version.
@@ -124,6 +162,7 @@ impl<'v> Draft<'v> {
     /// # Errors
     /// If a file exceeds a quota or a budget for history.
     pub(super) fn finish(mut self, response: Response) -> Result<Effects, Rejection> {
+        self.keep_links();
         let before = self.before;
         let changed: Vec<FileId> = differences(&before.files, &self.view.files)
             .map(|(id, _)| id.clone())

@@ -75,7 +75,7 @@ pub struct Provenance {
     /// Of a version: the bytes with which it counts as history. `None` until they are measured.
     #[serde(default, rename = "history_bytes@17")]
     pub history_bytes: Option<ByteSize>,
-    /// Of the record of a folder's rename under its old name: the new one.
+    /// Of the version that a move leaves, and of the record of a folder's rename under its old name: the new one.
     #[serde(default, rename = "moved_to@17")]
     pub moved_to: Option<FileId>,
 }
@@ -243,6 +243,21 @@ impl FileRow {
             add(value);
         }
         hasher.finalize().to_hex()[..32].to_owned()
+    }
+
+    /// Returns true if this row, which has that id, connects the histories of two names.
+    pub fn links_names(&self, id: &FileId) -> bool {
+        let Provenance {
+            moved_from, moved_to, ..
+        } = &self.provenance;
+        if !id.parts().0.ends_with('/') {
+            return moved_from.is_some();
+        }
+        // The folder's own entry may have moved too, but that version lasted beyond its move.
+        moved_to.is_some()
+            || moved_from
+                .as_ref()
+                .is_some_and(|from| Some(from.at) == id.deleted_at())
     }
 
     /// Returns what is left of a version that is purged.

@@ -1,9 +1,10 @@
-//! Finds the names that a file or a folder had before it was renamed.
+//! Finds the names that a file or a folder had before it was renamed, and those that it got later.
 //!
-//! Versions stay under the name with which they ended, and a moved file records where it came from. The first move of a folder
-//! leaves a [record](zephyrfs_core::command::FolderRename) under both of its names.
+//! Versions stay under the name with which they ended, and a moved file records where it came from and went to. The first move of a
+//! folder leaves a [record](zephyrfs_core::command::FolderRename) under both of its names.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::row::{Fate, FileRow, MovedFrom};
@@ -32,7 +33,7 @@ pub(super) struct EarlierName {
 }
 
 impl EarlierName {
-    fn new(name: &str, moved_at: Timestamp, is_of_folder: bool) -> Self {
+    pub(super) fn new(name: &str, moved_at: Timestamp, is_of_folder: bool) -> Self {
         Self {
             name: name.to_owned(),
             since: Timestamp::EPOCH,
@@ -50,6 +51,11 @@ impl EarlierName {
         self.spans(version, row) && !is_left_by_rename
     }
 
+    /// Returns true if another name stands for one of the same moves.
+    pub(super) fn repeats(&self, other: &Self) -> bool {
+        self.name == other.name && (self.first_move..=self.last_move).contains(&other.last_move)
+    }
+
     /// Returns true if a version under this name is one of the renamed file or folder.
     pub(super) fn spans(&self, version: &FileId, row: &FileRow) -> bool {
         let Some(end) = version.deleted_at() else {
@@ -63,6 +69,15 @@ impl EarlierName {
         let is_of_earlier_folder = start <= self.since && end < self.first_move;
         start <= self.last_move && !is_of_earlier_folder
     }
+}
+
+/// A name under which a renamed file shows a version of an earlier one.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct LaterName {
+    pub(super) file: String,
+    /// The file, or the renamed folder around it.
+    pub(super) root: String,
+    since: Timestamp,
 }
 
 /// Adds a rename of a folder, or further moves of a known one.
@@ -113,6 +128,7 @@ pub(super) struct NameSearch<'s> {
     context: &'s RequestContext,
     /// The renames that led to each folder that was examined.
     folders: HashMap<String, Vec<EarlierName>>,
+    records: HashMap<String, Records>,
 }
 
 impl<'s> NameSearch<'s> {
@@ -121,19 +137,37 @@ impl<'s> NameSearch<'s> {
             files,
             context,
             folders: HashMap::new(),
+            records: HashMap::new(),
         }
     }
 
     /// Returns the earlier names of a file, or of a folder if `name` ends with a slash. Those behind fewer renames come first.
     pub(super) async fn earlier_names(&mut self, name: &str) -> Result<Vec<EarlierName>, ServiceError> {
-        if name.is_empty() || !self.context.scope.shows(name) {
+        let names = self.names_from(EarlierName::new(name, NEVER, true)).await?;
+        Ok(names.into_iter().skip(1).collect())
+    }
+
+    /// Returns the name from which a file or a folder was moved, and the names before that.
+    pub(super) async fn names_behind(&mut self, from: &MovedFrom) -> Result<Vec<EarlierName>, ServiceError> {
+        let is_folder = from.id.as_str().ends_with('/');
+        let mut name = EarlierName::new(from.id.as_str(), from.at, is_folder);
+        if is_folder {
+            name.since = self.previous_departure(&name).await?;
+        }
+        self.names_from(name).await
+    }
+
+    /// Returns a name, followed by those that its file or folder had before.
+    pub(super) async fn names_from(&mut self, last: EarlierName) -> Result<Vec<EarlierName>, ServiceError> {
+        if last.name.is_empty() || !self.context.scope.shows(&last.name) {
             return Ok(Vec::new());
         }
-        let mut found = vec![EarlierName::new(name, NEVER, true)];
+        let is_file = !last.name.ends_with('/');
+        let mut found = vec![last];
         let mut position = 0;
         while let Some(later) = found.get(position).cloned() {
             let mut names = self.names_in_renamed_folders(&later).await?;
-            if !name.ends_with('/') {
+            if is_file {
                 let (since, moves) = self.moves_of_file(&later).await?;
                 if !later.is_of_folder {
                     found[position].since = since;
@@ -149,7 +183,7 @@ impl<'s> NameSearch<'s> {
             }
             position += 1;
         }
-        Ok(found.split_off(1))
+        Ok(found)
     }
 
     /// Returns the start of the last file with a name, and the moves that brought its versions there, the latest first.
@@ -160,8 +194,11 @@ impl<'s> NameSearch<'s> {
         let base = &self.files.base;
         let context = self.context;
         let file = FileId::from(later.name.as_str());
-        let current = base.view_of_files(&[&file], context).await?.value.files;
-        let current = current.into_iter().next().map(|(id, row)| Step::of(&id, row));
+        let mut current = None;
+        if later.last_move == NEVER {
+            let rows = base.view_of_files(&[&file], context).await?.value.files;
+            current = rows.into_iter().next().map(|(id, row)| Step::of(&id, row));
+        }
         let prefix = file.staged_prefix();
         let mut steps = Vec::new();
         let mut scan = base.scan_files((Stage::Deleted, &prefix), context.freshness, context.deadline);
@@ -217,10 +254,11 @@ impl<'s> NameSearch<'s> {
         Ok(names.into_values().collect())
     }
 
-    async fn renames_of_folder(&self, folder: &str) -> Result<Vec<EarlierName>, ServiceError> {
+    async fn renames_of_folder(&mut self, folder: &str) -> Result<Vec<EarlierName>, ServiceError> {
+        let scope = &self.context.scope;
         let mut renames = BTreeMap::new();
-        for from in self.records(folder).await?.arrivals {
-            if self.context.scope.shows(from.id.as_str()) {
+        for from in &self.records(folder).await?.arrivals {
+            if scope.shows(from.id.as_str()) {
                 merge(&mut renames, EarlierName::new(from.id.as_str(), from.at, true));
             }
         }
@@ -228,35 +266,112 @@ impl<'s> NameSearch<'s> {
         renames.sort_by_key(|rename| rename.first_move);
         renames.truncate(MAX_NAMES);
         for rename in &mut renames {
-            // A folder that had the old name before has taken its own history along.
-            let departures = self.records(&rename.name).await?.departures;
-            let times = departures.into_iter().map(|(at, _)| at);
-            let previous = times.filter(|at| *at < rename.first_move).max();
-            rename.since = previous.unwrap_or(Timestamp::EPOCH);
+            rename.since = self.previous_departure(rename).await?;
         }
         Ok(renames)
     }
 
-    /// Returns the names under which renamed folders show versions that are stored in this one.
-    pub(super) async fn later_names(&self, folder: &str) -> Result<BTreeSet<String>, ServiceError> {
-        let mut found = vec![(folder.to_owned(), Timestamp::EPOCH)];
+    /// Returns when a folder that had the old name before took its own history along.
+    async fn previous_departure(&mut self, rename: &EarlierName) -> Result<Timestamp, ServiceError> {
+        let departures = &self.records(&rename.name).await?.departures;
+        let times = departures.iter().map(|(at, _)| *at);
+        let previous = times.filter(|at| *at < rename.first_move).max();
+        Ok(previous.unwrap_or(Timestamp::EPOCH))
+    }
+
+    /// Returns the later names under which a version is shown. `root` is its file, or a folder around it.
+    pub(super) async fn later_names(
+        &mut self,
+        root: &str,
+        version: &FileId,
+        row: &FileRow,
+    ) -> Result<Vec<LaterName>, ServiceError> {
+        let mut found = vec![LaterName {
+            file: version.parts().0.to_owned(),
+            root: root.to_owned(),
+            since: row.current_since(),
+        }];
+        let mut next_move = version.deleted_at().zip(row.provenance.moved_to.clone());
         let mut position = 0;
-        while let Some((name, since)) = found.get(position).cloned() {
-            for (outer, rest) in folders_on(&name) {
-                for (at, new) in self.records(outer).await?.departures {
-                    let later = format!("{new}{rest}");
-                    let is_new = found.iter().all(|(known, _)| *known != later);
-                    if since <= at && is_new && found.len() <= MAX_NAMES && self.context.scope.shows(&later) {
-                        found.push((later, at));
-                    }
+        for _ in 0..MAX_NAMES {
+            self.follow_folders(&mut found, position).await?;
+            position = found.len();
+            let Some((at, target)) = next_move else { break };
+            // A file that has moved with its folder needs no name of its own.
+            if found.iter().all(|known| known.file != target.as_str()) {
+                found.push(LaterName {
+                    file: target.to_string(),
+                    root: target.to_string(),
+                    since: at,
+                });
+            }
+            next_move = self.next_move(&target, at).await?;
+        }
+        let visible = |later: &LaterName| self.context.scope.shows(&later.root);
+        Ok(found.into_iter().skip(1).filter(visible).collect())
+    }
+
+    /// Adds what the names from a position on have become through renames of their folders.
+    async fn follow_folders(
+        &mut self,
+        found: &mut Vec<LaterName>,
+        mut position: usize,
+    ) -> Result<(), ServiceError> {
+        while let Some(name) = found.get(position).cloned() {
+            for (folder, rest) in folders_on(&name.file) {
+                // Further renames are those of other folders with this name.
+                let departures = &self.records(folder).await?.departures;
+                let Some((at, new)) = departures.iter().find(|(at, _)| name.since <= *at) else {
+                    continue;
+                };
+                let later = LaterName {
+                    file: format!("{new}{rest}"),
+                    root: format!("{new}{}", name.root.strip_prefix(folder).unwrap_or_default()),
+                    since: *at,
+                };
+                if found.len() <= MAX_NAMES && !found.contains(&later) {
+                    found.push(later);
                 }
             }
             position += 1;
         }
-        Ok(found.into_iter().skip(1).map(|(name, _)| name).collect())
+        Ok(())
     }
 
-    async fn records(&self, folder: &str) -> Result<Records, ServiceError> {
+    /// Returns the time and the target of the move that took a file away from the name which it got at `arrival`.
+    async fn next_move(
+        &self,
+        file: &FileId,
+        arrival: Timestamp,
+    ) -> Result<Option<(Timestamp, FileId)>, ServiceError> {
+        let context = self.context;
+        let prefix = file.staged_prefix();
+        let below = (Stage::Deleted, prefix.as_str());
+        let mut scan = self
+            .files
+            .base
+            .scan_files(below, context.freshness, context.deadline);
+        while let Some(page) = scan.next_page().await? {
+            for (id, row) in page {
+                let Some(end) = id.deleted_at().filter(|end| arrival <= *end) else {
+                    continue;
+                };
+                if arrival < row.named_since() && !row.provenance.is_restored {
+                    return Ok(None);
+                }
+                if let Some(target) = row.provenance.moved_to {
+                    return Ok(Some((end, target)));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    async fn records(&mut self, folder: &str) -> Result<&Records, ServiceError> {
+        let entry = match self.records.entry(folder.to_owned()) {
+            Entry::Occupied(known) => return Ok(known.into_mut()),
+            Entry::Vacant(entry) => entry,
+        };
         let context = self.context;
         let prefix = FileId::from(folder).staged_prefix();
         let below = (Stage::Deleted, prefix.as_str());
@@ -267,14 +382,15 @@ impl<'s> NameSearch<'s> {
         let mut records = Records::default();
         while let Some(page) = scan.next_page().await? {
             for (id, row) in page {
-                let end = id.deleted_at();
-                let provenance = row.provenance;
-                // The folder's own entry may have moved too, but that version lasted beyond its move.
-                let arrival = provenance.moved_from.filter(|from| Some(from.at) == end);
-                records.arrivals.extend(arrival.map(|from| *from));
-                records.departures.extend(end.zip(provenance.moved_to));
+                if row.links_names(&id) {
+                    let provenance = row.provenance;
+                    records.arrivals.extend(provenance.moved_from.map(|from| *from));
+                    records
+                        .departures
+                        .extend(id.deleted_at().zip(provenance.moved_to));
+                }
             }
         }
-        Ok(records)
+        Ok(entry.insert(records))
     }
 }

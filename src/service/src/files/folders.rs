@@ -16,6 +16,7 @@ use zephyrfs_runtime::prefix::END;
 
 use super::Files;
 use super::history::{Past, Selection, gone, lost};
+use super::renamed::ListedRow;
 use crate::base::validate::{id, invalid, page_size, plain_text};
 use crate::base::{
     RequestContext, ServiceError, decode_token_pair, encode_token_pair, has_passed, local_at, time_left,
@@ -118,7 +119,11 @@ impl Lister<'_> {
             return Ok(());
         }
         if !self.skips_unknown() || !roots.iter().any(|root| is_known(root.trim_end_matches(END))) {
-            return Err(gone(prefix, start));
+            // Clients try a name as a folder too, and nothing is left to tell which one it was.
+            let name = prefix
+                .strip_suffix('/')
+                .filter(|name| prefix == self.request.prefix && !name.is_empty());
+            return Err(gone(name.unwrap_or(prefix), start));
         }
         self.check_gap(at, retention, now)?;
         let page = &mut self.page;
@@ -167,8 +172,15 @@ impl Lister<'_> {
     }
 
     /// Returns false if the page has no room for the file.
-    fn add(&mut self, id: FileId, file: FileRow) -> Result<bool, ServiceError> {
+    fn add(&mut self, id: &FileId, listed: ListedRow) -> Result<bool, ServiceError> {
         let (name, at) = (id.public(), self.page.at);
+        let new_id = listed.earlier_id.is_some().then(|| name.clone());
+        let id = if new_id.is_some() {
+            listed.stored_id(id)
+        } else {
+            id.clone()
+        };
+        let file = listed.row;
         let is_later = at.is_some_and(|at| at < file.valid_since());
         let follows_gap = is_later && at >= Some(file.named_since());
         let is_purged = file.provenance.fate == Fate::Purged;
@@ -223,7 +235,7 @@ impl Lister<'_> {
                     safe_copies: 0,
                     is_later,
                     follows_gap,
-                    new_id: None,
+                    new_id,
                 });
             }
         }
@@ -369,17 +381,26 @@ impl Files {
         if lister.request.with_sizes {
             rows = rows.min(FIRST_ROWS_TO_ADD);
         }
+        // Without later versions, the whole request goes to one name.
+        let request = lister.request;
+        let mut sources = Vec::new();
+        if request.with_later && lister.page.at.is_some() && request.exact != request.prefix.ends_with('/') {
+            sources = Box::pin(self.sources_of(&request.prefix, context)).await?;
+        }
         loop {
             let from = lister.seek().map_or_else(
                 || (lister.cursor.clone(), rows),
                 |after| (Some(after), ROWS_AFTER_SEEK),
             );
             rows = (from.1 * 2).min(PAGE);
-            let with_later = lister.request.with_later;
-            let past = lister.page.at.map(|moment| Past { moment, with_later });
+            let past = lister.page.at.map(|moment| Past {
+                moment,
+                with_later: request.with_later,
+                sources: &sources,
+            });
             let page = self.versions_at(past, selection, from, context).await?;
             for (id, file) in page.items {
-                if !lister.add(id, file)? {
+                if !lister.add(&id, file)? {
                     return Ok(lister.token());
                 }
             }

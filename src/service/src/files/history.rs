@@ -13,6 +13,7 @@ use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
 
+use super::renamed::{ListedRow, Source};
 use super::{FileDetails, Files};
 use crate::base::validate::{id, invalid};
 use crate::base::{RequestContext, ServiceError};
@@ -33,10 +34,12 @@ pub(super) enum Selection<'s> {
 
 /// The moment that a list is about.
 #[derive(Clone, Copy)]
-pub(super) struct Past {
+pub(super) struct Past<'p> {
     pub(super) moment: Timestamp,
     /// A file without a version of that moment gets its next one.
     pub(super) with_later: bool,
+    /// Earlier names whose versions count too.
+    pub(super) sources: &'p [Source],
 }
 
 fn to_text(time: Timestamp) -> String {
@@ -173,11 +176,11 @@ impl Files {
     /// Returns for each file after an id the version that [ranks](rank_at) first. The cursor is an id that clients know.
     pub(super) async fn versions_at(
         &self,
-        past: Option<Past>,
+        past: Option<Past<'_>>,
         selection: Selection<'_>,
         (after, limit): (Option<FileId>, usize),
         context: &RequestContext,
-    ) -> Result<Page<FileId, FileRow>, ServiceError> {
+    ) -> Result<Page<FileId, ListedRow>, ServiceError> {
         // Current files first: one that is replaced between the two reads is then seen twice, instead of never.
         let (current, prefix) = match selection {
             Selection::Below(prefix) => (
@@ -197,30 +200,38 @@ impl Files {
                 )
             }
         };
-        let Some(Past { moment, with_later }) = past else {
+        let current = ListedRow::page(current);
+        let Some(Past {
+            moment,
+            with_later,
+            sources,
+        }) = past
+        else {
             return Ok(current);
         };
-        let mut chosen = BTreeMap::<FileId, (_, (FileId, FileRow))>::new();
-        let mut offer = |(id, row): (FileId, FileRow)| {
+        let mut chosen = BTreeMap::<FileId, (_, (FileId, ListedRow))>::new();
+        let mut offer = |(id, listed): (FileId, ListedRow)| {
             // The next version with content takes the place of a purged one.
-            if with_later && row.provenance.fate == Fate::Purged {
+            if with_later && listed.row.provenance.fate == Fate::Purged {
                 return;
             }
             let name = id.public();
-            if let Some(rank) = rank_at(moment, &id, &row)
+            // A file that had the requested name at the moment comes before one that got it later.
+            let came_later =
+                !sources.is_empty() && (listed.earlier_id.is_some() || moment < listed.row.named_since());
+            if let Some(rank) = rank_at(moment, &id, &listed.row)
+                .map(|rank| (came_later, rank))
                 .filter(|rank| chosen.get(&name).is_none_or(|(best, _)| rank < best))
             {
-                chosen.insert(name, (rank, (id, row)));
+                chosen.insert(name, (rank, (id, listed)));
             }
         };
         current.items.into_iter().for_each(&mut offer);
         let (mut last, mut cursor) = (current.next, after.map(|after| after.after_versions()));
         let mut rows = limit;
         loop {
-            let page = self
-                .visible_files((Stage::Deleted, &prefix), cursor, rows, context)
-                .await?
-                .value;
+            let page = self.merged_versions(&prefix, sources, Some(moment), (cursor, rows), context);
+            let page = Box::pin(page).await?.value;
             page.items.into_iter().for_each(&mut offer);
             // Further pages only complete the last file of the first one.
             let Some(next) = page

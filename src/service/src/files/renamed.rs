@@ -6,11 +6,11 @@ use zephyrfs_core::command::PAGE;
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::FileRow;
+use zephyrfs_core::row::{Fate, FileRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_proto::coordinator as wire;
 
-use super::earlier_names::NameSearch;
+use super::earlier_names::{EarlierName, NameSearch};
 use super::history::{Past, Selection};
 use super::{Files, FolderPage};
 use crate::base::validate::plain_text;
@@ -31,6 +31,22 @@ pub(super) struct ListedRow {
 }
 
 impl ListedRow {
+    /// Lists rows under the ids under which they are stored.
+    pub(super) fn page(page: Page<FileId, FileRow>) -> Page<FileId, Self> {
+        let listed = |(id, row)| {
+            let listed = Self {
+                row,
+                earlier_id: None,
+                is_superseded: false,
+            };
+            (id, listed)
+        };
+        Page {
+            items: page.items.into_iter().map(listed).collect(),
+            next: page.next,
+        }
+    }
+
     /// Returns the internal id under which the row with this listed one is stored.
     pub(super) fn stored_id(&self, listed: &FileId) -> FileId {
         let (name, token) = listed.parts();
@@ -42,6 +58,36 @@ impl ListedRow {
 pub(super) struct Renaming {
     old: String,
     new: String,
+}
+
+/// An earlier name whose versions a list shows under a later one.
+pub(super) struct Source {
+    renaming: Renaming,
+    earlier: EarlierName,
+}
+
+impl Source {
+    /// Returns true if the file or folder has got this name back, and the version is from before it left.
+    fn has_returned_with(&self, version: &FileId, row: &FileRow) -> bool {
+        let Renaming { old, new } = &self.renaming;
+        old == new && version.as_str().starts_with(old.as_str()) && self.earlier.spans(version, row)
+    }
+
+    /// Returns a version of the earlier name as the list shows it, if it does.
+    fn show(&self, version: &FileId, mut listed: ListedRow, moment: Option<Timestamp>) -> Option<ListedRow> {
+        if !self.earlier.includes(version, &listed.row) {
+            // The version that the rename has left stands for the time before it.
+            let existed = moment.is_some_and(|moment| listed.row.named_since() <= moment);
+            if !existed || !self.earlier.spans(version, &listed.row) {
+                return None;
+            }
+            listed.row.provenance.fate = Fate::Removed;
+        }
+        if self.renaming.old != self.renaming.new {
+            listed.earlier_id = Some(version.parts().0.to_owned());
+        }
+        Some(listed)
+    }
 }
 
 fn with_start(text: &str, start: &str, replacement: &str) -> Option<String> {
@@ -138,23 +184,49 @@ impl Files {
         limit: usize,
         context: &RequestContext,
     ) -> Result<At<Page<FileId, ListedRow>>, ServiceError> {
-        let mut names = vec![prefix.to_owned()];
+        let mut sources = self.sources_of(prefix, context).await?;
         if !prefix.is_empty() && !prefix.ends_with('/') {
-            names.push(format!("{prefix}/"));
+            sources.extend(self.sources_of(&format!("{prefix}/"), context).await?);
         }
-        let mut search = NameSearch::new(self, context);
-        let mut sources = Vec::new();
-        for name in &names {
-            for earlier in search.earlier_names(name).await? {
-                sources.push((Renaming::of_versions(&earlier.name, name), earlier));
-            }
-        }
+        self.merged_versions(prefix, &sources, None, (after, limit), context)
+            .await
+    }
 
+    /// Returns the earlier names of a file, or of a folder if `name` ends with a slash.
+    pub(super) async fn sources_of(
+        &self,
+        name: &str,
+        context: &RequestContext,
+    ) -> Result<Vec<Source>, ServiceError> {
+        let names = NameSearch::new(self, context).earlier_names(name).await?;
+        let source = |earlier: EarlierName| Source {
+            renaming: Renaming::of_versions(&earlier.name, name),
+            earlier,
+        };
+        Ok(names.into_iter().map(source).collect())
+    }
+
+    /// Returns a page of the versions below a prefix and of those of the sources. `moment` is set if the list is about one.
+    pub(super) async fn merged_versions(
+        &self,
+        prefix: &str,
+        sources: &[Source],
+        moment: Option<Timestamp>,
+        (after, limit): (Option<FileId>, usize),
+        context: &RequestContext,
+    ) -> Result<At<Page<FileId, ListedRow>>, ServiceError> {
         let own = self.stored_rows((Stage::Deleted, prefix), after.clone(), limit, context);
         let At { index, value: own } = own.await?;
         let mut next = own.next;
         let mut merged = BTreeMap::from_iter(own.items);
-        for (renaming, earlier) in sources {
+        // Their source decides about these, like about the versions of any other earlier name.
+        merged.retain(|id, listed| {
+            !sources
+                .iter()
+                .any(|source| source.has_returned_with(id, &listed.row))
+        });
+        for source in sources {
+            let renaming = &source.renaming;
             let cursor = match &after {
                 Some(after) if after.as_str() >= renaming.new.as_str() => {
                     // Otherwise earlier pages had all these versions.
@@ -168,9 +240,8 @@ impl Files {
             let start = &renaming.old[Stage::Deleted.mark().len()..];
             let page = self.stored_rows((Stage::Deleted, start), cursor, limit, context);
             let page = page.await?.value;
-            for (id, mut listed) in page.items {
-                if earlier.includes(&id, &listed.row) {
-                    listed.earlier_id = Some(id.parts().0.to_owned());
+            for (id, listed) in page.items {
+                if let Some(listed) = source.show(&id, listed, moment) {
                     merged
                         .entry(renaming.forward(id.as_str()).into())
                         .or_insert(listed);
@@ -326,11 +397,16 @@ impl Files {
         let past = Past {
             moment,
             with_later: false,
+            sources: &[],
         };
         let mut from = (None, FIRST_ROWS);
         for _ in 0..max_pages {
             let page = self.versions_at(Some(past), selection, from, context).await?;
-            if page.items.iter().any(|(_, row)| row.named_since() <= moment) {
+            if page
+                .items
+                .iter()
+                .any(|(_, listed)| listed.row.named_since() <= moment)
+            {
                 return Ok(true);
             }
             if page.next.is_none() {

@@ -1,6 +1,6 @@
 //! The history of renamed files and folders, and the restore of deleted folders.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::sleep;
 use zephyrfs_client::{CopyOptions, Files, ListOptions, Moment, Report, Request, RestoreOptions};
 use zephyrfs_testkit::simulation::in_virtual_time;
@@ -286,4 +286,188 @@ fn entry_that_is_removed_later_does_not_decide_what_its_folder_held() {
         restore(&files, "late", &RestoreOptions::default()).await;
         assert!(content(&files, "", None).await.contains("late/a=1"));
     });
+}
+
+/// Stores two versions of a file, with the sizes 1 and 2.
+async fn put_twice(files: &Files, id: &str) {
+    put(files, id, 1).await;
+    mark().await;
+    put(files, id, 2).await;
+    mark().await;
+}
+
+/// Purges a file or a folder after a dry run that must agree with it. Returns the number of versions, and the other names.
+async fn purge(scene: &Scene, id: &str) -> Value {
+    let mut results = Vec::new();
+    for dry_run in [true, false] {
+        let request = json!({"file_id": id, "recursive": id.ends_with('/'), "dry_run": dry_run});
+        let purged = scene.post(&["deleted-files", "purge"], request).await;
+        results.push(json!([purged["versions"], purged["other_names"]]));
+    }
+    assert_eq!(results[0], results[1]);
+    results.remove(0)
+}
+
+#[test]
+fn purge_names_what_was_moved_out() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        for id in ["ex/project/f", "ex/thesis", "report"] {
+            put_twice(&files, id).await;
+        }
+        for (source, target) in [
+            ("ex/project", "team/project"),
+            ("ex/thesis", "work/draft"),
+            ("work/draft", "work/thesis"),
+            ("report", "january"),
+        ] {
+            rename(&files, source, target).await;
+            mark().await;
+        }
+        let names = ["team/project/", "work/draft", "work/thesis"];
+        assert_eq!(purge(&scene, "ex/").await, json!([4, names]));
+        assert_eq!(purge(&scene, "report").await, json!([2, ["january"]]));
+        put_twice(&files, "report").await;
+        assert_eq!(purge(&scene, "report").await, json!([1, []]));
+    });
+}
+
+#[test]
+fn purge_of_a_folder_reaches_what_was_moved_in() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        for id in ["inbox/d/gone", "inbox/other", "inbox/single", "mail/e/f", "scan"] {
+            put_twice(&files, id).await;
+        }
+        files.delete("inbox/d/gone").await.unwrap();
+        for (source, target) in [
+            ("scan", "inbox/d/scan"),
+            ("mail/e", "inbox/d/e"),
+            ("inbox/d", "ana/d"),
+            ("inbox/single", "ana/single"),
+        ] {
+            mark().await;
+            rename(&files, source, target).await;
+        }
+        let names = ["inbox/d/", "inbox/single", "mail/e/", "scan"];
+        assert_eq!(purge(&scene, "ana/").await, json!([10, names]));
+        assert_eq!(versions(&scene, "").await, [(1, String::new())]);
+    });
+}
+
+#[test]
+fn purge_goes_on_inside_a_folder_that_was_moved_in() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        // A page ends after 1,000 other names.
+        for number in 0..1_250 {
+            let id = format!("inbox/d/{number}");
+            put(&files, &id, 0).await;
+            rename(&files, &id, &format!("out/{number}")).await;
+        }
+        put_twice(&files, "inbox/d/last").await;
+        rename(&files, "inbox/d", "ana/d").await;
+        put_twice(&files, "ana/own").await;
+        for dry_run in [true, false] {
+            let mut request = json!({"file_id": "ana/", "recursive": true, "dry_run": dry_run});
+            let mut counts = Vec::new();
+            loop {
+                let page = scene.post(&["deleted-files", "purge"], request.clone()).await;
+                counts.push(page["versions"].as_i64().unwrap());
+                if page["next_page_token"].is_null() {
+                    break;
+                }
+                request["page_token"] = page["next_page_token"].clone();
+            }
+            assert!(counts.len() > 1);
+            assert_eq!(counts.iter().sum::<i64>(), 1_253);
+        }
+        assert!(versions(&scene, "").await.is_empty());
+    });
+}
+
+#[test]
+fn undoing_a_period_gives_the_same_result_after_a_rename() {
+    for folder in ["old", "new"] {
+        in_virtual_time(async {
+            let (_scene, files) = with_history().await;
+            put(&files, "old/before", 1).await;
+            put(&files, "old/taken", 1).await;
+            let moment = mark().await;
+            for id in ["old/before", "old/f", "old/gone", "old/passing"] {
+                put_twice(&files, id).await;
+            }
+            put(&files, "old/visitor", 1).await;
+            files.delete("old/gone").await.unwrap();
+            mark().await;
+            if folder == "new" {
+                rename(&files, "old", "new").await;
+            }
+            mark().await;
+            put(&files, &format!("{folder}/f"), 3).await;
+            for name in ["passing", "taken", "visitor"] {
+                rename(&files, &format!("{folder}/{name}"), name).await;
+            }
+            let mut options = RestoreOptions::default();
+            options.within = Some(moment.elapsed());
+            options.overwrite = true;
+            restore(&files, folder, &options).await;
+            let expected =
+                ["before", "f", "gone", "passing", "taken"].map(|name| format!("{folder}/{name}=1"));
+            assert_eq!(
+                content(&files, &format!("{folder}/"), None).await,
+                expected.join(" ")
+            );
+        });
+    }
+}
+
+#[test]
+fn history_outlasts_a_short_retention_of_later_names() {
+    in_virtual_time(async {
+        let (scene, files) = with_history().await;
+        for (prefix, time) in [("none/", "0s"), ("short/", "5s")] {
+            let policy = json!({"prefix": prefix, "keep_deleted": time});
+            scene.post(&["policies"], policy).await;
+        }
+        put_twice(&files, "d/f").await;
+        files.delete("d/f").await.unwrap();
+        put(&files, "d/kept", 3).await;
+        put_twice(&files, "f").await;
+        let mut options = CopyOptions::default();
+        options.recursive = true;
+        options.allow_weaker_policy = true;
+        for name in ["d", "f"] {
+            for (source, target) in [("", "none/"), ("none/", "short/"), ("short/", "last/")] {
+                mark().await;
+                let source = format!("{source}{name}");
+                let report = files
+                    .rename(&source, &format!("{target}{name}"), &options)
+                    .await
+                    .unwrap();
+                assert!(report.failures.is_empty(), "{report:?}");
+            }
+        }
+        sleep(MINUTE).await;
+        assert!(versions(&scene, "short/").await.is_empty());
+        assert_eq!(versions(&scene, "last/f").await, [(1, "f".to_owned())]);
+        assert_eq!(versions(&scene, "last/d/").await.len(), 2);
+        purge(&scene, "last/").await;
+        assert!(versions(&scene, "").await.is_empty());
+    });
+}
+
+#[test]
+fn restore_returns_the_previous_content_after_a_rename_and_back() {
+    for (name, other) in [("d/f", "d/g"), ("d", "e")] {
+        in_virtual_time(async {
+            let (_scene, files) = with_history().await;
+            put_twice(&files, "d/f").await;
+            rename(&files, name, other).await;
+            mark().await;
+            rename(&files, other, name).await;
+            restore(&files, "d/f", &RestoreOptions::default()).await;
+            assert_eq!(content(&files, "", None).await, "d/f=1");
+        });
+    }
 }
