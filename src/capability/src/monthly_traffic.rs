@@ -3,7 +3,7 @@
 //! | use | ends when |
 //! | --- | --- |
 //! | new background work | half of the limit is used |
-//! | conversions that have begun | two thirds are used |
+//! | conversions that have begun | 85 % are used |
 //! | visitors | they have caused a quarter, or only the reserve is left |
 //! | uploads, reads and repair | only the reserve is left, which is a tenth |
 //! | last copies | all is used |
@@ -45,9 +45,10 @@ impl MonthlyTraffic {
         (self.limit / 2).saturating_sub(self.used)
     }
 
-    /// Returns the bytes that are left for conversions that have begun. They take extra space until they end.
+    /// Returns the bytes that are left for conversions that have begun, and for the way back after a repair. Both hold extra space until
+    /// they end, so they stop only just before uploads do.
     pub const fn left_for_finishing(self) -> u64 {
-        (self.limit / 3 * 2).saturating_sub(self.used)
+        (self.limit / 20 * 17).saturating_sub(self.used)
     }
 
     /// Returns the bytes that are left for visitors, who have caused `by_visitors` so far.
@@ -83,7 +84,7 @@ mod tests {
     use super::MonthlyTraffic;
 
     #[test]
-    fn background_work_ends_long_before_the_reserve() {
+    fn background_work_ends_before_the_reserve() {
         let left = |used| {
             let month = MonthlyTraffic { used, limit: 600 };
             [
@@ -92,9 +93,9 @@ mod tests {
                 month.left_before_reserve(),
             ]
         };
-        assert_eq!(left(0), [300, 400, 540]);
-        assert_eq!(left(300), [0, 100, 240]);
-        assert_eq!(left(400), [0, 0, 140]);
+        assert_eq!(left(0), [300, 510, 540]);
+        assert_eq!(left(300), [0, 210, 240]);
+        assert_eq!(left(510), [0, 0, 30]);
         assert_eq!(left(u64::MAX), [0, 0, 0]);
     }
 
