@@ -54,7 +54,7 @@ pub fn progress(drain: &Drain, left: Usage, now: Timestamp) -> DrainProgress {
 }
 
 /// Reason why the other nodes cannot take over the copies of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Shortfall {
     /// No other node can take copies.
     #[error("no other node is in service")]
@@ -87,6 +87,16 @@ pub enum Shortfall {
     NoRoomForShards {
         /// Layout of the first such chunk.
         layout: Layout,
+        /// Estimated size of these shards.
+        stuck: ByteSize,
+    },
+    /// A node that would make the shards has too little of its monthly traffic left.
+    #[error(
+        "about {stuck} of its shards could not move, because node {node} would use up its monthly traffic by making them"
+    )]
+    NoTrafficForShards {
+        /// The first node to run out.
+        node: NodeId,
         /// Estimated size of these shards.
         stuck: ByteSize,
     },

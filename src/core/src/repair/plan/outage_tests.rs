@@ -50,6 +50,7 @@ struct Node {
     zone: usize,
     capacity: u64,
     may_sleep: bool,
+    monthly_traffic: Option<u64>,
     state: State,
 }
 
@@ -127,6 +128,7 @@ impl Model {
             id: format!("n{number}").into(),
             zone: number % zones,
             capacity: 0,
+            monthly_traffic: None,
             may_sleep: number == width + shape.spare_nodes,
             state: State::Up,
         };
@@ -210,6 +212,9 @@ impl Model {
             let mut test_node = store(node.id.as_str())
                 .capability("shards", "1")
                 .capability("zone", &format!("z{}", node.zone));
+            if let Some(limit) = node.monthly_traffic {
+                test_node = test_node.capability("monthly-traffic", &format!("0/{limit}"));
+            }
             if node.may_sleep {
                 test_node = test_node.capability("away-for", "36000");
             }
@@ -555,4 +560,26 @@ fn drain_without_a_spare_node_needs_room_for_whole_copies() {
         let refusal = rehearse(45).unwrap_err().to_string();
         assert!(refusal.contains("4+2 needs 6 other nodes"), "{refusal}");
     }
+}
+
+#[test]
+fn drain_needs_a_spare_node_with_enough_monthly_traffic() {
+    // The chunks have about 3.6 MB, and their shards a quarter of that.
+    let rehearse = |monthly_traffic| {
+        let mut model = Model::new(0, Shape::six_nodes(80));
+        let spare = Node {
+            id: "spare".into(),
+            capacity: 100_000_000,
+            monthly_traffic: Some(monthly_traffic),
+            ..model.nodes[0].clone()
+        };
+        model.nodes.push(spare);
+        model.rehearse_drain(&"n0".into(), CHUNKS)
+    };
+    assert_eq!(rehearse(6_000_000), Ok(()));
+    let refusal = rehearse(2_000_000).unwrap_err().to_string();
+    assert!(
+        refusal.contains("node spare would use up its monthly traffic"),
+        "{refusal}"
+    );
 }

@@ -10,11 +10,14 @@ use crate::drains::Shortfall;
 use crate::id::{ChunkId, NodeId, digest};
 use crate::placement::{Candidate, CopyRequest, PlacementPolicy, Purpose, Topology};
 use crate::repair::{ChunkHealth, CodingRules, RepairPolicy, assess};
-use crate::row::{ChunkRow, CopyState, Form};
+use crate::row::{ChunkRow, CopyState, Form, NodeRow};
 use crate::units::{ByteSize, Timestamp};
 
 /// The space that the rehearsal asks for, in percent of what it needs. The drain itself makes other random choices.
 const MARGIN_PERCENT: u128 = 105;
+
+/// More space than any node has.
+const ALL_SPACE: ByteSize = ByteSize::new(1 << 62);
 
 /// The drain of a node, before it begins.
 pub struct DrainRehearsal<'a, N> {
@@ -40,7 +43,7 @@ impl<N: NodeLookup> DrainRehearsal<'_, N> {
     /// Plays the drain with a sample of the node's chunks, which stand for all of them.
     ///
     /// # Errors
-    /// [`Shortfall::NoRoomForShards`] if a chunk with shards would not get its strength back.
+    /// [`Shortfall::NoRoomForShards`] or [`Shortfall::NoTrafficForShards`] if a chunk with shards would not get its strength back.
     pub fn check(&self, sample: &[(ChunkId, ChunkRow)]) -> Result<(), Shortfall> {
         let stored = || {
             let all = sample.iter();
@@ -55,6 +58,8 @@ impl<N: NodeLookup> DrainRehearsal<'_, N> {
             drain: self,
             topology: Topology::new(self.others.iter().cloned()),
             promised: BTreeMap::new(),
+            downloaded: BTreeMap::new(),
+            out_of_traffic: None,
             sampled,
         };
         let mut stuck = ByteSize::ZERO;
@@ -76,13 +81,14 @@ impl<N: NodeLookup> DrainRehearsal<'_, N> {
                 first_layout.get_or_insert(layout);
             }
         }
-        match first_layout {
-            Some(layout) => Err(Shortfall::NoRoomForShards {
-                layout,
-                stuck: stage.scaled(stuck, 100),
-            }),
-            None => Ok(()),
-        }
+        let Some(layout) = first_layout else {
+            return Ok(());
+        };
+        let stuck = stage.scaled(stuck, 100);
+        Err(match stage.out_of_traffic {
+            Some(node) => Shortfall::NoTrafficForShards { node, stuck },
+            None => Shortfall::NoRoomForShards { layout, stuck },
+        })
     }
 }
 
@@ -91,6 +97,9 @@ struct Stage<'a, N> {
     drain: &'a DrainRehearsal<'a, N>,
     topology: Topology,
     promised: BTreeMap<NodeId, ByteSize>,
+    downloaded: BTreeMap<NodeId, ByteSize>,
+    /// The first node that has reached the reserve of its monthly traffic.
+    out_of_traffic: Option<NodeId>,
     /// Size of the sample's copies on the node.
     sampled: ByteSize,
 }
@@ -106,6 +115,7 @@ impl<N: NodeLookup> Stage<'_, N> {
         };
         for node in self.choose(id, request, Purpose::Repair, &|_| true) {
             self.take(&node, row.size);
+            self.download(&node, row.size);
         }
     }
 
@@ -147,6 +157,8 @@ impl<N: NodeLookup> Stage<'_, N> {
                 };
                 let Some(form) = form else { return false };
                 self.take(&node, form.size(row.size));
+                // Even a shard is made from the whole content.
+                self.download(&node, row.size);
                 if counts(&node) {
                     self.release(&node, row.form_on(&node).size(row.size));
                 } else {
@@ -189,6 +201,21 @@ impl<N: NodeLookup> Stage<'_, N> {
         let bytes = self.scaled(bytes, MARGIN_PERCENT);
         let taken = self.promised.entry(node.clone()).or_default();
         *taken = taken.plus(bytes);
+    }
+
+    /// Counts a download. A node that has only its reserve left takes no more copies, as if it were full.
+    fn download(&mut self, node: &NodeId, bytes: ByteSize) {
+        let row = self.drain.nodes.node(node);
+        let Some(month) = row.and_then(NodeRow::monthly_traffic) else {
+            return;
+        };
+        let bytes = self.scaled(bytes, MARGIN_PERCENT);
+        let downloaded = self.downloaded.entry(node.clone()).or_default();
+        *downloaded = downloaded.plus(bytes);
+        if downloaded.get() >= month.left_before_reserve() {
+            self.promised.insert(node.clone(), ALL_SPACE);
+            self.out_of_traffic.get_or_insert_with(|| node.clone());
+        }
     }
 
     fn release(&mut self, node: &NodeId, bytes: ByteSize) {
