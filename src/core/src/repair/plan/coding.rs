@@ -331,8 +331,9 @@ impl<N: NodeLookup> Planner<'_, N> {
         let has_too_many = if shards().next().is_none() {
             nodes.len() > self.round.topology.copies_to_keep(nodes, target.strength)
         } else if copies().any(is_obsolete) {
-            // Otherwise, a conversion back removes them.
-            has_shards_for(row, nodes, target)
+            // A conversion back removes them. Until it begins, which may take long, surplus ones only hold the room that it needs.
+            let is_waiting = copies().all(|copy| is_obsolete(copy) && !copy.form.is_changing());
+            is_waiting || has_shards_for(row, nodes, target)
         } else {
             nodes.len() > target.nodes() || copies().any(is_repeated)
         };

@@ -5,8 +5,8 @@ use crate::copies::Layout;
 use crate::id::{ChunkId, NodeId};
 use crate::placement::PlacementPolicy;
 use crate::repair::{
-    Imbalance, RepairMemory, RepairPlan, RepairPolicy, RepairRound, TaskLimits, TrafficForecast, Workload,
-    plan,
+    Imbalance, RepairMemory, RepairPlan, RepairPolicy, RepairRound, TaskClass, TaskLimits, TrafficForecast,
+    Workload, plan,
 };
 use crate::row::CopyState::Stored;
 use crate::row::{ChunkRow, Form, Shard};
@@ -157,7 +157,7 @@ fn fewer_conversions_run_on_nodes_with_little_space_or_traffic_or_a_slow_line() 
 
 #[test]
 fn conversion_begins_in_the_first_half_of_the_traffic_and_may_finish_later() {
-    for (percent, begins, goes_on) in [(49, 1, 1), (50, 0, 1), (67, 0, 0)] {
+    for (percent, begins, goes_on) in [(49, 1, 1), (50, 0, 1), (80, 0, 1), (85, 0, 0)] {
         let nodes = with_traffic_used(percent);
         let count = |shards| started(&chunks("c", 1, 3, shards), &nodes, &mut RepairMemory::default());
         assert_eq!((count(0), count(3)), (begins, goes_on), "{percent} %");
@@ -172,6 +172,20 @@ fn conversion_that_lacks_a_further_node_with_traffic_does_not_begin() {
     });
     let plan = plan_page(&chunks("c", 1, 3, 0), &nodes, &mut RepairMemory::default());
     assert!(plan.copies.is_empty() && plan.findings[0].summary.conversion_awaits_traffic);
+}
+
+#[test]
+fn surplus_shards_go_while_a_change_of_the_layout_waits() {
+    let pending = |shards| {
+        let mut page = chunks("c", 1, 0, shards);
+        for (copy, index) in page[0].1.replicas.iter_mut().zip(0..) {
+            copy.form = Form::Shard(Shard { data: 2, index });
+        }
+        let plan = plan_page(&page, &with_traffic_used(60), &mut RepairMemory::default());
+        plan.findings[0].summary.pending
+    };
+    assert_eq!(pending(4), None);
+    assert_eq!(pending(5), Some(TaskClass::Trim));
 }
 
 #[test]
