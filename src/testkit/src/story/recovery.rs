@@ -28,6 +28,8 @@ const QUIET: u32 = 20;
 const REBALANCING_PAUSE: u32 = 60;
 /// Bytes that a node may send in [`QUIET`]. At the default interval, this is 50 MB a day.
 const QUIET_BYTES: u64 = 115_000;
+/// The minutes of each hour in which nodes get that hour's audits, and time for the last of them.
+const WAKING_TIME: Duration = Duration::from_mins(5);
 
 impl From<ClientError> for Finding {
     fn from(error: ClientError) -> Self {
@@ -185,6 +187,19 @@ impl<W: World> Story<'_, W> {
 
     /// Checks that nothing happens for some heartbeat intervals.
     async fn check_quiet(&mut self, beats: u32) -> Result<(), Finding> {
+        if self.excess_traffic_while_idle(beats).await?.is_none() {
+            return Ok(());
+        }
+        // The sample may have met the hour's audits. The next one cannot.
+        self.wait_until(Instant::now() + WAKING_TIME).await?;
+        match self.excess_traffic_while_idle(beats).await? {
+            Some(details) => Property::Quiet.fails("an idle node sends too much", details),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if there is any work. Otherwise describes a node that has sent too much, if there is one.
+    async fn excess_traffic_while_idle(&mut self, beats: u32) -> Result<Option<String>, Finding> {
         let (disks, sent_before) = (self.world.truth(), self.world.sent_bytes());
         for _ in 0..beats {
             self.wait(1).await?;
@@ -195,11 +210,10 @@ impl<W: World> Story<'_, W> {
         }
         for (node, (before, now)) in sent_before.into_iter().zip(self.world.sent_bytes()).enumerate() {
             if now - before > QUIET_BYTES * u64::from(beats) / u64::from(QUIET) {
-                let details = format!("{} bytes from n{node}", now - before);
-                return Property::Quiet.fails("an idle node sends too much", details);
+                return Ok(Some(format!("{} bytes from n{node}", now - before)));
             }
         }
-        Ok(())
+        Ok(None)
     }
 
     /// Waits until a check passes. The operator releases the brake, because the silent nodes will not return.
