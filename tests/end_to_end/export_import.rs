@@ -158,6 +158,7 @@ async fn export_and_import_keep_all_rows_between_engines() {
     let restored = TempDir::new().unwrap();
     let data = restored.path().display().to_string();
     let restored = run_command("import", Path::new(backup), ("DATA_PATH", &data)).await;
+    assert!(restored.stderr.contains("are valid again"), "{restored:?}");
     assert_eq!(digest(&restored), rows);
 }
 

@@ -3,14 +3,14 @@
 //! A revocation deletes the row of a token or link. So a missing row counts as revoked, but only in a state that once had it.
 
 mod files;
+mod protection;
+mod purges;
 mod retention;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::id::{FileId, NodeId};
-use crate::row::{
-    DesiredState, History, NamedRow, ObservedState, Policies, PolicyRow, Publicity, Row, TokenKind,
-};
+use crate::row::{DesiredState, History, NamedRow, ObservedState, Policies, PolicyRow, Row, TokenKind};
 use crate::units::{AppliedIndex, Millis, Timestamp};
 
 /// The place of a state in the life of a cluster.
@@ -33,11 +33,14 @@ pub struct Lineage {
 pub struct Grants {
     /// The state.
     pub lineage: Lineage,
+    /// Of the backup to restore: the number of copies that its files get without a policy.
+    pub replication_factor: u32,
     latest: Timestamp,
     named: BTreeMap<String, NamedRow>,
     nodes: BTreeMap<NodeId, DesiredState>,
     policies: Policies,
     files: files::Files,
+    versions: purges::Versions,
 }
 
 impl Grants {
@@ -50,7 +53,10 @@ impl Grants {
                 self.files.add_link(&id, &row);
                 self.named.insert(id, row);
             }
-            Row::File(id, file) => self.files.add(&id, &file),
+            Row::File(id, file) => {
+                self.files.add(&id, &file);
+                self.versions.add(&id, &file);
+            }
             Row::Node(id, node) => {
                 self.nodes.insert(id, node.desired);
             }
@@ -95,6 +101,7 @@ pub struct Revocations {
     removed_nodes: BTreeMap<NodeId, DesiredState>,
     policies: BTreeMap<String, PolicyRow>,
     withheld: BTreeSet<FileId>,
+    purges: purges::Purges,
     descriptions: BTreeSet<String>,
     /// A default retention that is longer than the backup's.
     retention: Option<Millis>,
@@ -110,7 +117,8 @@ impl Revocations {
         self.learn_removed_nodes(backup, other);
         if other.has_seen(backup.complete_until(), backup) {
             self.learn_retention(backup, other);
-            self.learn_publicity(backup, other);
+            self.learn_protection(backup, other);
+            self.learn_purges(backup, other);
             self.learn_removed_files(backup, other);
         }
         true
@@ -161,33 +169,9 @@ impl Revocations {
         }
     }
 
-    fn learn_publicity(&mut self, backup: &Grants, other: &Grants) {
-        let mut restored = backup.policies.clone();
-        restored.0.extend(self.policies.clone());
-        // A prefix sorts before the longer ones that inherit from it.
-        let mut all = other.policies.0.clone();
-        all.extend(restored.0.clone());
-        for (prefix, row) in all {
-            let allowed = publicity(&other.policies, &prefix);
-            if allowed >= publicity(&restored, &prefix) {
-                continue;
-            }
-            let policy = restored.0.entry(prefix.clone()).or_insert_with(|| PolicyRow {
-                ignores_slash: row.ignores_slash,
-                ignores_form: row.ignores_form,
-                coverage: row.coverage,
-                ..PolicyRow::new(row.id)
-            });
-            policy.settings.public = Some(allowed);
-            let shown = if prefix.is_empty() { "/" } else { &prefix };
-            self.descriptions.insert(format!("public access to {shown}"));
-            self.policies.insert(prefix, policy.clone());
-        }
-    }
-
     /// Returns true if the backup stays as it is.
     pub fn is_empty(&self) -> bool {
-        self.descriptions.is_empty() && self.withheld.is_empty()
+        self.descriptions.is_empty() && self.withheld.is_empty() && !self.has_purges()
     }
 
     /// Names what stays revoked.
@@ -197,7 +181,7 @@ impl Revocations {
 
     /// Returns a row of the backup as it is to be restored; `None` if it is left out, or is among [`Self::added_rows`].
     pub fn apply(&self, row: Row) -> Option<Row> {
-        match row {
+        match self.purges.apply(row)? {
             Row::Named(id, _) if self.named.contains_key(&id) => None,
             Row::Policy(prefix, _) if self.policies.contains_key(&prefix) => None,
             Row::File(id, mut file) if self.withheld.contains(&id) => {
@@ -228,13 +212,6 @@ impl Revocations {
             .chain(policies.map(|(prefix, row)| Row::Policy(prefix, row)))
             .collect()
     }
-}
-
-fn publicity(policies: &Policies, prefix: &str) -> Publicity {
-    let mut covering = policies.above(prefix);
-    covering
-        .find_map(|(_, row)| row.settings.public)
-        .unwrap_or_default()
 }
 
 fn is_revoked_certificate(row: &NamedRow) -> bool {
@@ -441,16 +418,24 @@ mod tests {
             link_to("site/kept"),
             link_to("deleted"),
             link_to("album/"),
+            link_to("redacted"),
         ];
         let earlier = [
             "site/deleted",
             "site/reused",
             "site/returned",
+            "site/redacted",
+            "redacted",
             "deleted",
             "album/deleted",
         ];
         let rows = [&unchanged[..], &earlier.map(|id| file(id, "h", 1))].concat();
-        let later = [file("site/reused", "other", 15), file("site/returned", "h", 15)];
+        let later = [
+            file("site/reused", "other", 15),
+            file("site/returned", "h", 15),
+            file("site/redacted", "other", 1),
+            file("redacted", "other", 1),
+        ];
         let newer = [&unchanged[..], &later].concat();
         let backup = state("a", 10, &rows);
 

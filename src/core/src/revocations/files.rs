@@ -1,4 +1,4 @@
-//! Finds the files that strangers could read in a backup, and that were deleted or moved after it.
+//! Finds the files that strangers could read in a backup, and that were replaced, deleted or moved after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,19 +31,20 @@ struct Digests {
     content: u64,
 }
 
+pub(super) fn digest(text: &str, fact: &[u8]) -> u64 {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(text.as_bytes()).update(b"\0").update(fact);
+    let mut bytes = [0; 8];
+    hasher.finalize_xof().fill(&mut bytes);
+    u64::from_le_bytes(bytes)
+}
+
 impl Digests {
     /// Returns `None` unless the file is current and can be shared.
     fn of(id: &FileId, row: &FileRow) -> Option<Self> {
-        let digest = |fact: &[u8]| {
-            let mut hasher = blake3::Hasher::new();
-            hasher.update(id.as_str().as_bytes()).update(b"\0").update(fact);
-            let mut bytes = [0; 8];
-            hasher.finalize_xof().fill(&mut bytes);
-            u64::from_le_bytes(bytes)
-        };
         (id.is_current() && !row.provenance.is_unproven).then(|| Self {
-            life: digest(&row.named_since().as_millis().to_le_bytes()),
-            content: digest(row.hash.as_str().as_bytes()),
+            life: digest(id.as_str(), &row.named_since().as_millis().to_le_bytes()),
+            content: digest(id.as_str(), row.hash.as_str().as_bytes()),
         })
     }
 }
@@ -97,19 +98,17 @@ impl Grants {
 impl Revocations {
     pub(super) fn learn_removed_files(&mut self, backup: &Grants, other: &Grants) {
         for (id, file) in &backup.files.shared {
-            if other.files.digests.contains(&file.digests.life) {
-                continue;
-            }
-            let has_returned = other.files.digests.contains(&file.digests.content);
-            if file.is_public && !has_returned {
+            let is_alive = other.files.digests.contains(&file.digests.life);
+            let has_content = other.files.digests.contains(&file.digests.content);
+            if file.is_public && !has_content {
                 self.withheld.insert(id.clone());
             }
             for link_id in backup.files.links_to(id.as_str()) {
                 let Some(row @ NamedRow::Link(link)) = backup.named.get(link_id) else {
                     continue;
                 };
-                let has_ended = link.link.file == *id;
-                let would_show_it = link.link.operation == LinkOperation::Read && !has_returned;
+                let has_ended = link.link.file == *id && !is_alive;
+                let would_show_it = link.link.operation == LinkOperation::Read && !has_content;
                 if (has_ended || would_show_it) && !row.is_expired(other.complete_until()) {
                     self.named.insert(link_id.clone(), None);
                     self.descriptions.insert(describe(row));
@@ -118,7 +117,7 @@ impl Revocations {
         }
     }
 
-    /// Returns the public files of the backup that were deleted or moved later. They return, but are not public.
+    /// Returns the public files of the backup that were replaced, deleted or moved later. They return, but are not public.
     pub fn withheld_files(&self) -> impl Iterator<Item = &FileId> {
         self.withheld.iter()
     }

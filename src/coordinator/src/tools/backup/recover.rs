@@ -280,15 +280,15 @@ impl RecoverCommand {
             Default::default()
         } else {
             let grants = grants_of_sealed(&file, &name, &key)?;
-            let grants =
-                with_shared_files(grants, || Ok(sealed::open(&file, &name, &key).map_err(local)?.1))?;
+            let open = || Ok(sealed::open(&file, &name, &key).map_err(local)?.1);
+            let grants = with_shared_files(grants, open)?;
             let mut search =
                 Search::begin(config, grants, contents.header.created_at, revocations, output).await?;
             search.compare_sealed(&newer, &key, output);
             if self.from.is_some() {
                 search.ask_nodes(&key, self.waiting.wait, output).await;
             }
-            search.finish()
+            search.finish(open)?
         };
 
         let later_nodes = later_nodes(&contents, &nodes);

@@ -170,7 +170,7 @@ impl RestoreCommand {
             )),
             None => {}
         }
-        Ok(search.finish())
+        search.finish(|| read(store, backup))
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) struct RevocationArgs {
     /// next to the new data and the backups]
     #[arg(long, value_name = "DIR|URL", env = "REPLACED_DATA", hide_env_values = true)]
     replaced_data: Vec<PathBuf>,
-    /// Make tokens, certificates, links, nodes and public access valid again that were revoked after the backup
+    /// Make tokens, certificates, links, nodes and public access valid again that were revoked after the backup, and undo later purges and stronger policies
     #[arg(long, conflicts_with = "replaced_data")]
     pub(super) undo_revocations: bool,
 }
@@ -151,11 +151,12 @@ impl<'c> Search<'c> {
     /// If data that the operator has named cannot be used. A disaster may have damaged any other, so that only gets a warning.
     pub(super) async fn begin(
         config: &'c Config,
-        backup: Grants,
+        mut backup: Grants,
         created_at: Timestamp,
         args: &RevocationArgs,
         output: &mut Output<'_>,
     ) -> Result<Self, CliError> {
+        backup.replication_factor = config.coordinator.replication_factor;
         let mut search = Self {
             config,
             backup,
@@ -338,8 +339,17 @@ impl<'c> Search<'c> {
         }
     }
 
-    /// Returns the revocations, and their description for the operator.
-    pub(super) fn finish(self) -> (Revocations, String) {
+    /// Returns the revocations, and their description for the operator. `open` reads the backup again.
+    pub(super) fn finish(
+        mut self,
+        open: impl FnOnce() -> Result<DumpReader<Box<dyn Read>>, CliError>,
+    ) -> Result<(Revocations, String), CliError> {
+        if self.revocations.has_purges() {
+            let mut dump = open()?;
+            while let DumpEntry::Row(row) = dump.next().map_err(local)? {
+                self.revocations.prepare_purges(row);
+            }
+        }
         let mut kept = Names::default();
         self.revocations
             .descriptions()
@@ -355,15 +365,26 @@ impl<'c> Search<'c> {
         }
         if self.revocations.withheld_files().next().is_some() {
             text += &format!(
-                "Public files that were deleted or moved after the backup: {}\nThey return, but only callers without a prefix \
+                "Public files that were replaced, deleted or moved after the backup: {}\nThey return, but only callers without a prefix \
                  can read them until they are stored again. To publish them all, restore with --undo-revocations.\n",
                 withheld.render()
+            );
+        }
+        if self.revocations.has_purges() {
+            let mut purged = Names::default();
+            for id in self.revocations.purged_files() {
+                purged.add(id.parts().0);
+            }
+            text += &format!(
+                "Files and versions that were purged after the backup: {}\nThey do not return. To get them back, restore with \
+                 --undo-revocations before you approve any deletions.\n",
+                purged.render()
             );
         }
         if !self.has_replaced_data {
             text += "The replaced data was not found, so revocations that no backup knows are undone. Repeat them, or name that data with --replaced-data.\n";
         }
-        (self.revocations, text)
+        Ok((self.revocations, text))
     }
 }
 

@@ -54,7 +54,14 @@ impl ImportCommand {
             (None, Some(file)) => dump_source(file)?,
             (None, None) => return Err(CliError::Local("name the dump file to import".to_owned())),
         };
-        import_rows(config, source, output).await
+        import_rows(config, source, output).await?;
+        if self.file.is_some() {
+            output.note(
+                "an import copies its dump exactly, so tokens, certificates, links and public access that were revoked after \
+                 the dump are valid again; revoke them again, or use `coordinator backup restore`, which keeps revocations",
+            );
+        }
+        Ok(())
     }
 }
 
