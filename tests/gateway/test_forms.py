@@ -103,3 +103,25 @@ def test_rules_of_a_bucket_let_pages_use_it(gateway, s3, bucket):
     assert ask(ORIGIN["Origin"], "PUT") is None
     with refused("NoSuchCORSConfiguration"):
         s3.get_bucket_cors(Bucket=bucket)
+
+
+@pytest.mark.parametrize("origin", ["null", "https://other.example"])
+def test_foreign_page_can_use_neither_port(gateway, s3, plain, bucket, origin):
+    s3.put_object(Bucket=bucket, Key="a", Body=b"kept")
+    page = {"Origin": origin, "Content-Type": "text/plain"}
+    file = f"{gateway.http}/files/{bucket}/a"
+    calls = ["move", "copy", "restore", "access-key", "links", "uploads", "uploads/finish"]
+    attempts = [("POST", f"{gateway.http}/api/{call}") for call in calls]
+    attempts += [(method, file) for method in ("GET", "POST", "PUT", "DELETE")]
+    for client in (s3, plain):
+        for method, operation in [("POST", "create_multipart_upload"), ("DELETE", "delete_object")]:
+            link = client.generate_presigned_url(operation, {"Bucket": bucket, "Key": "a"})
+            attempts.append((method, link))
+    for method, url in attempts:
+        answer = requests.request(method, url, headers=page if url.startswith(gateway.http) else {"Origin": origin})
+        assert answer.status_code == 403 and "cors" in answer.text.lower(), (method, url)
+    assert submit(s3.generate_presigned_post(bucket, "a"), headers={"Origin": origin}).status_code == 403
+
+    sandboxed_preview = {"Sec-Fetch-Site": "cross-site", "Sec-Fetch-Mode": "no-cors"}
+    for headers in (sandboxed_preview, {"Origin": gateway.http}, {"Origin": "https://app.example"}):
+        assert requests.get(file, headers=headers).content == b"kept", headers

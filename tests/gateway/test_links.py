@@ -121,7 +121,12 @@ def test_links_permit_nothing_else(network, gateway, user):
     assert viewer.call("POST", "/api/links", json={"id": folder, "method": "DROP", "max_size": 9}).status_code == 403
     assert "link" not in str(network.command("token", "list"))
 
+    assert user.call("PUT", f"/files/{user.folder}photo", data=b"a photo").ok
+    preview = user.url + user.share("photo", unlisted=True, own_use=True, expires_in="12h")["path"]
+    assert requests.get(preview).content == b"a photo"
+
     network.command("token", "revoke", user.token.split("_")[1])
+    wait_for(lambda: requests.get(preview).status_code == 401, "the end of the preview")
     for link, _ in links:
         url = f"{user.url}/api/link?link={secret_of(link)}"
         wait_for(lambda url=url: requests.get(url).status_code == 401, "the end of the link")

@@ -5,12 +5,12 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 use zephyrfs_client::proxy::Proxy;
 use zephyrfs_client::{EncryptionKey, StatusCode, Token, read_key};
-use zephyrfs_server::http::AllowedHosts;
+use zephyrfs_server::http::{AllowedHosts, is_from_other_origin};
 
 use crate::args::Args;
 use crate::failure::{Code, Result};
@@ -174,6 +174,22 @@ impl Gateway {
             && self.authentication(AUTHENTICATION_AGE).await? != Authentication::Enforced
         {
             return Err(foreign.into());
+        }
+        Ok(())
+    }
+
+    /// Refuses what a foreign web page sends, unless callers need credentials. A browser sends simple requests without asking.
+    ///
+    /// Previews and other embedded files are loaded without `Origin`, and the page cannot read them.
+    pub(crate) async fn check_origin(&self, headers: &HeaderMap) -> Result<()> {
+        if let Some(origin) = headers.get(header::ORIGIN)
+            && is_from_other_origin(headers)
+            && !self.cors_origins.contains(origin)
+            && self.authentication(AUTHENTICATION_AGE).await? != Authentication::Enforced
+        {
+            return Code::AccessDenied.fail(
+                "web pages of another origin must not use this gateway; to allow one, add --cors-origin",
+            );
         }
         Ok(())
     }

@@ -15,6 +15,7 @@ use zephyrfs_client::{Token, escape};
 
 use super::address::Address;
 use super::chunked::{self, Trailer};
+use super::cors::CrossOrigin;
 use super::old_signature::{self, OldLink};
 use super::signature::{Claim, PAYLOAD_HEADER, SignatureChain, UNSIGNED};
 use super::xml::{self, Xml};
@@ -86,6 +87,19 @@ pub(super) struct Credentials {
     pub(super) token: Option<Token>,
 }
 
+impl Credentials {
+    /// Refuses a web page without a CORS rule. Everybody knows the key without a token, and a page needs no permission to post.
+    pub(super) async fn check_page(&self, gateway: &Arc<Gateway>, request: &Parts) -> Result<()> {
+        if self.token.is_none()
+            && let Some(page) = CrossOrigin::of(gateway, request)
+            && page.permit().await?.is_none()
+        {
+            return Err(page.refusal());
+        }
+        Ok(())
+    }
+}
+
 pub(super) async fn credentials_of(gateway: &Gateway, key_id: &str) -> Result<Credentials> {
     if let Some(key) = gateway.secrets.open_access_key(key_id) {
         return Ok(Credentials {
@@ -151,6 +165,7 @@ impl Call {
                 (credentials, Some(signatures))
             }
         };
+        credentials.check_page(gateway, &request).await?;
         let mut files = gateway.s3_files(credentials.token, &request)?;
         if is_link {
             files = files.into_visitor();

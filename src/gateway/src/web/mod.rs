@@ -52,7 +52,7 @@ pub(crate) fn router(gateway: Arc<Gateway>) -> Router<Arc<Gateway>> {
         .route("/api/{list}", get(unknown_list))
         .merge(page::router())
         .fallback(unknown)
-        .layer(map_request_with_state(gateway, check_host))
+        .layer(map_request_with_state(gateway, check_page))
         .layer(from_fn(viewing::explain_failures))
 }
 
@@ -87,9 +87,10 @@ fn routes() -> RouteTable {
     )
 }
 
-async fn check_host(State(gateway): State<Arc<Gateway>>, request: Request) -> Result<Request> {
+async fn check_page(State(gateway): State<Arc<Gateway>>, request: Request) -> Result<Request> {
     let (head, body) = request.into_parts();
     gateway.check_host(&head.headers).await?;
+    gateway.check_origin(&head.headers).await?;
     Ok(Request::from_parts(head, body))
 }
 

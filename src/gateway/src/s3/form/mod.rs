@@ -19,7 +19,6 @@ use zephyrfs_client::Url;
 
 use super::address::lacks_bucket;
 use super::call::{Call, Credentials, credentials_of};
-use super::cors::CrossOrigin;
 use super::features::check_header;
 use super::objects::headers_of;
 use super::tags::{TAGGING_HEADER, Tags};
@@ -81,13 +80,7 @@ pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Bod
             .fail("the form needs a field `key` that names a file, before the field `file`");
     }
     let (credentials, policy) = authenticate(gateway, &fields).await?;
-    // Everybody knows the key without a token, and a page needs no permission to send a form.
-    if credentials.token.is_none()
-        && let Some(page) = CrossOrigin::of(gateway, &request)
-        && page.permit().await?.is_none()
-    {
-        return Err(page.refusal());
-    }
+    credentials.check_page(gateway, &request).await?;
     fields.insert("key".to_owned(), address.key.clone());
     let stated_bucket = fields.insert("bucket".to_owned(), address.bucket.clone());
     if stated_bucket.is_some_and(|stated| stated != address.bucket) {
