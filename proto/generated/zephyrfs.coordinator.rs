@@ -3538,11 +3538,16 @@ pub struct PolicyEffect {
     #[serde(default)]
     #[schema(required)]
     pub shortened_bytes: i64,
-    /// The change cuts the retention of versions short, or may do so. Ask a person before you make it.
+    /// The change cuts the retention of versions short, or has `published_files`, or may do so. Ask a person before you make it.
     #[prost(bool, tag = "12")]
     #[serde(default)]
     #[schema(required)]
     pub needs_confirmation: bool,
+    /// Number of private files that would inherit public access, because the policy no longer sets `public`.
+    #[prost(int64, tag = "13")]
+    #[serde(default)]
+    #[schema(required)]
+    pub published_files: i64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoliciesRequest {}

@@ -80,7 +80,7 @@ pub(crate) struct ChangeArgs {
     /// Change nothing, and show the bytes that would be copied, deleted or saved, and the files that would expire
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before the retention of existing versions is cut short
+    /// Do not ask before the retention of existing versions is cut short, or before private files inherit public access
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -166,13 +166,14 @@ impl PolicyAction {
                     history_budget,
                     dry_run,
                 };
-                if body.keep_deleted.is_some() && !dry_run && !yes {
+                let is_risky = body.keep_deleted.is_some() || body.public.as_deref() == Some("");
+                if is_risky && !dry_run && !yes {
                     let trial = SetPolicyRequest {
                         dry_run: true,
                         ..body.clone()
                     };
                     let trial = api_for_change(session, true).set_policy(&trial);
-                    confirm_retention(trial, session).await?;
+                    confirm_risks(trial, session).await?;
                 }
                 let change = api_for_change(session, dry_run).set_policy(&body);
                 session.show(change.with_key(write.key()), render_change).await
@@ -185,7 +186,7 @@ impl PolicyAction {
             }) => {
                 if !dry_run && !yes {
                     let trial = api_for_change(session, true).remove_policy(&prefix, true);
-                    confirm_retention(trial, session).await?;
+                    confirm_risks(trial, session).await?;
                 }
                 let change = api_for_change(session, dry_run).remove_policy(&prefix, dry_run);
                 session.show(change.with_key(write.key()), render_change).await
@@ -201,8 +202,8 @@ fn api_for_change(session: &mut Session<'_>, dry_run: bool) -> Api {
     session.api()
 }
 
-/// Sends the dry run of a change, and asks the operator if it cuts the retention of versions short.
-async fn confirm_retention(
+/// Sends the dry run of a change, and asks the operator if it cuts the retention of versions short, or publishes files.
+async fn confirm_risks(
     trial: ApiCall<'_, ChangePolicyResponse>,
     session: &mut Session<'_>,
 ) -> Result<(), CliError> {
@@ -215,13 +216,33 @@ async fn confirm_retention(
     let Some(effect) = effect.filter(|effect| effect.needs_confirmation) else {
         return Ok(());
     };
-    let loss = describe_shortening(&effect);
-    if question::confirm(&format!("This shortens the retention: {loss}. Continue?")) {
+    let risks = describe_risks(&effect);
+    if question::confirm(&format!("This {risks}. Continue?")) {
         return Ok(());
     }
     Err(CliError::Rejected(format!(
-        "this shortens the retention: {loss}. Nothing was changed; to confirm, add --yes"
+        "this {risks}. Nothing was changed; to confirm, add --yes"
     )))
+}
+
+/// Says why a change needs a confirmation. The text lacks its subject.
+fn describe_risks(effect: &PolicyEffect) -> String {
+    let mut risks = Vec::new();
+    if effect.published_files > 0 {
+        let bound = if effect.is_complete { "" } else { "at least " };
+        let plural = if effect.published_files == 1 { "" } else { "s" };
+        risks.push(format!(
+            "makes {bound}{} private file{plural} public",
+            effect.published_files
+        ));
+    }
+    if effect.shortened_versions > 0 {
+        risks.push(format!("shortens the retention: {}", describe_shortening(effect)));
+    }
+    if risks.is_empty() {
+        return "may end versions earlier or make files public; not all files could be examined".to_owned();
+    }
+    risks.join(", and ")
 }
 
 fn describe_shortening(effect: &PolicyEffect) -> String {
@@ -277,7 +298,7 @@ fn render_change(
         ]);
         text += &render_conversion(&effect, &notes, bound);
         if effect.needs_confirmation {
-            text += &format!("The retention gets shorter: {}.\n", describe_shortening(&effect));
+            text += &format!("The change {}.\n", describe_risks(&effect));
         }
         if effect.expiring_files + effect.expiring_current_files > 0 && effect.ends_at > 0 {
             text += &format!("They would expire by {}.\n", display::time(effect.ends_at));

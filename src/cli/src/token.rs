@@ -85,7 +85,13 @@ impl TokenAction {
                     prefixes,
                 };
                 let render = |created: CreatedToken| display::text(&created.token) + "\n";
-                session.show(api.create_token(&request), render).await
+                session.show(api.create_token(&request), render).await?;
+                if request.prefixes.is_empty() && matches!(request.role.as_str(), "client" | "viewer") {
+                    session.output.note(
+                        "this token opens all files; to limit a token to a folder, create it with --prefix",
+                    );
+                }
+                Ok(())
             }
             Self::SignIn { valid_for } => sign_in(valid_for, session).await,
             Self::List(args) => list::print(session, api.tokens(), args, |tokens| render(&tokens)).await,

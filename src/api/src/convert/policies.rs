@@ -76,7 +76,7 @@ fn to_text(span: Millis) -> String {
 
 fields!(effect: PolicyEffect => {
     expiring_files, expiring_current_files, ends_at, is_complete, conversion_traffic, nodes_needed,
-    shortened_versions, shortened_bytes, needs_confirmation,
+    shortened_versions, shortened_bytes, needs_confirmation, published_files,
     bytes_saved: effect.saved,
     bytes_to_copy: effect.to_copy,
     bytes_to_delete: effect.to_delete,

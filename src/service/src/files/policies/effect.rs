@@ -8,7 +8,7 @@ use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
 use zephyrfs_core::repair::{CodingRules, TrafficForecast};
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{AppliedPolicies, ChunkRow, CopyState, Fate, FileRow};
+use zephyrfs_core::row::{AppliedPolicies, ChunkRow, CopyState, Fate, FileRow, Policies};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_core::{NodeMap, ReadSet, View};
 
@@ -34,7 +34,9 @@ pub struct PolicyEffect {
     pub shortened_versions: u64,
     /// Their size as history.
     pub shortened_bytes: ByteSize,
-    /// Versions would end earlier, or may.
+    /// Number of private files that would inherit public access.
+    pub published_files: u64,
+    /// Versions would end earlier or files would inherit public access, or that may be so.
     pub needs_confirmation: bool,
     /// Time until which the change can be taken back.
     pub ends_at: Timestamp,
@@ -236,6 +238,13 @@ impl Estimate<'_> {
     }
 }
 
+/// Returns true if a prefix gets more public access from an outer policy. Whoever sets `public` itself knows what it does.
+pub(super) fn inherits_publicity((old, new): (&Policies, &Policies), prefix: &str) -> bool {
+    let start = FileId::from(prefix);
+    let inherits = new.0.get(prefix).is_none_or(|row| row.settings.public.is_none());
+    inherits && new.publicity(&start) > old.publicity(&start)
+}
+
 impl Files {
     /// Compares the files below a prefix under two sets of policies, and counts them in the new ones.
     pub(super) async fn estimate(
@@ -250,6 +259,7 @@ impl Files {
         let row = new.policies.0.get(prefix);
         let reprieve = row.and_then(|row| row.version_reprieve.or(row.file_reprieve));
         let ends_at = reprieve.map_or(now, |reprieve| now.plus(reprieve.lasts));
+        let may_publish = inherits_publicity((&old.policies, &new.policies), prefix);
         let nodes = self.placement.cached_node_map(None).await?;
         let mut estimate = Estimate {
             nodes: &nodes,
@@ -280,6 +290,9 @@ impl Files {
                     let applied = new.policies.applied_to(id);
                     new.policies.count(&row.policies, row.size, -1);
                     new.policies.count(&applied, row.size, 1);
+                    if may_publish && new.policies.publicity(id).covers(row) {
+                        estimate.effect.published_files += u64::from(!old.policies.publicity(id).covers(row));
+                    }
                     let [planned, end] =
                         [old, &*new].map(|rules| Retention::new(rules, lifetimes).end(id, row));
                     let has_content = stage == Stage::Deleted && row.provenance.fate != Fate::Purged;

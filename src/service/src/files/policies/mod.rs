@@ -282,8 +282,10 @@ impl Files {
                 clock::now() + time,
             )
             .await?;
-        effect.needs_confirmation = effect.shortened_versions > 0
-            || !effect.is_complete && shortens((&old.value, &new), Stage::Deleted, prefix);
+        let is_risky = shortens((&old.value, &new), Stage::Deleted, prefix)
+            || effect::inherits_publicity((&old.value.policies, &new.policies), prefix);
+        effect.needs_confirmation =
+            effect.shortened_versions > 0 || effect.published_files > 0 || !effect.is_complete && is_risky;
         if effect.saved < 0 {
             let needed = ByteSize::new(effect.saved.unsigned_abs());
             effect.notes.extend(self.note_about_space(needed).await?);

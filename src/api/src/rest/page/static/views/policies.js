@@ -80,6 +80,7 @@ export function consequences(effect, changes) {
     effect.nodes_needed && `Each coded chunk needs ${effect.nodes_needed} nodes, and one more to replace a lost one.`,
     effect.shortened_versions &&
       `${counted(effect.shortened_versions, "earlier version")} (${size(effect.shortened_bytes)}) will be destroyed sooner than planned.`,
+    effect.published_files && `${counted(effect.published_files, "private file")} will become public.`,
     effect.expiring_files && `${counted(effect.expiring_files, "deleted version")} will be gone for good by ${until}.`,
     effect.expiring_current_files && `${counted(effect.expiring_current_files, "file")} will be deleted by ${until}.`,
     changes.expire_after && `From now on, each file is deleted ${changes.expire_after} after its last write.`,
