@@ -684,3 +684,89 @@ async fn upload_goes_on_with_too_few_nodes_but_not_with_full_ones() {
     assert_eq!(network.ask("file put @second --id second").await["copies"], 2);
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stray_file_does_not_hide_an_unmounted_subfolder_from_a_mirror() {
+    let network = StorageNetwork::start(2).await;
+    for number in 0..20 {
+        network.create_all(&[&format!("d/usb/{number}")]);
+    }
+    network.create_all(&["d/other"]);
+    network.ask("file put @d").await;
+    fs::remove_dir_all(network.path("d/usb")).unwrap();
+    network.create_all(&["d/usb/import.log"]);
+    for name in ["d/other", "d/usb/import.log"] {
+        fs::write(network.path(name), "another content").unwrap();
+    }
+    // The first run stores the stray.
+    for _ in 0..2 {
+        network
+            .assert_says("file put @d --delete", 2, &["d/usb/ is empty"])
+            .await;
+        assert_eq!(network.ids().await.len(), 22);
+    }
+    let notice = [
+        "d/usb/ is empty",
+        "confirms the deletion of its stored files (20)",
+    ];
+    network
+        .assert_says("file put @d --delete --max-delete 20", 0, &notice)
+        .await;
+    assert_eq!(network.ids().await, ["d/other", "d/usb/import.log"]);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn renamed_private_subfolder_is_published_only_if_that_is_allowed() {
+    let network = StorageNetwork::start(2).await;
+    network.create_all(&["site/logo", "site/drafts/logo", "site/drafts/plan"]);
+    fs::write(network.path("site/drafts/plan"), "secret").unwrap();
+    fs::copy(network.path("site/logo"), network.path("site/drafts/logo")).unwrap();
+    network.ask("policy set site/ --public on").await;
+    network.ask("policy set site/drafts/ --public off").await;
+    network.ask("file put @site").await;
+    fs::rename(network.path("site/drafts"), network.path("site/new")).unwrap();
+    let mirror = "file put @site --delete --max-delete 2";
+    network
+        .assert_says(mirror, 2, &["private file site/drafts/plan"])
+        .await;
+    let expected = [
+        "site/drafts/logo",
+        "site/drafts/plan",
+        "site/logo",
+        "site/new/logo",
+    ];
+    assert_eq!(network.ids().await, expected);
+    network.ask(&format!("{mirror} --allow-weaker-policy")).await;
+    assert_eq!(
+        network.ids().await,
+        ["site/logo", "site/new/logo", "site/new/plan"]
+    );
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policy_that_hides_files_ends_only_after_a_confirmation() {
+    let network = StorageNetwork::start(2).await;
+    network.create_all(&["site/index", "site/hr/pay"]);
+    network.ask("file put @site").await;
+    network.ask("policy set site/hr/ --public off").await;
+    network.ask("policy set site/ --public on").await;
+    for change in ["policy remove site/hr/", "policy set site/hr/ --public default"] {
+        network
+            .assert_says(change, 2, &["makes 1 private file public", "--yes"])
+            .await;
+    }
+    network.ask("policy remove site/hr/ --yes").await;
+    network.ask("policy remove site/").await;
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_without_a_prefix_says_that_it_opens_all_files() {
+    let network = StorageNetwork::start(2).await;
+    network
+        .assert_says("token create ben --role client", 0, &["opens all files"])
+        .await;
+    network.end().await;
+}

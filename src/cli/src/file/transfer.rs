@@ -67,6 +67,9 @@ pub(crate) struct PutArgs {
     /// Store files even among some that need a key which this command lacks
     #[arg(long)]
     allow_other_key: bool,
+    /// Store public files even if the stored folder has their content only in private ones
+    #[arg(long)]
+    allow_weaker_policy: bool,
     /// Media type to store with each file, such as image/png
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
@@ -146,6 +149,7 @@ impl PutArgs {
         options.dry_run = self.dry_run;
         options.keep_encrypted = !self.allow_unencrypted;
         options.allow_other_key = self.allow_other_key;
+        options.allow_weaker_policy = self.allow_weaker_policy;
         options.max_delete = self.max_delete;
         options.allow_empty = self.allow_empty;
         options.verify = self.verify;

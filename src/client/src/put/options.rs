@@ -33,6 +33,8 @@ pub struct StoreOptions {
     pub keep_encrypted: bool,
     /// Report a notice about such another key instead.
     pub allow_other_key: bool,
+    /// Let a folder publish content that its stored files have only in private ones.
+    pub allow_weaker_policy: bool,
     /// Change nothing if a single file would get the name of a stored folder, even if its id is [literal](crate::LocalFiles::with_literal_id).
     pub refuse_name_of_folder: bool,
     /// Refuse a [stream](crate::Files::put_stream) whose file would have the name of a stored folder, or be below a stored file.

@@ -6,6 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use zephyrfs_api_client::{Api, ClientError};
+use zephyrfs_cipher::key_id_of;
 use zephyrfs_proto::coordinator::{FilePolicy, SetPolicyRequest};
 use zephyrfs_runtime::duration;
 use zephyrfs_runtime::prefix::Prefix;
@@ -19,6 +20,7 @@ const NEVER: u64 = 36_500 * DAY_MILLIS;
 
 /// The values of the setting `public`, from the weakest protection to the strongest.
 const PUBLIC: [&str; 3] = ["including-encrypted", "on", "off"];
+const INCLUDING_ENCRYPTED: u64 = 0;
 const PRIVATE: u64 = 2;
 
 /// A setting of a policy. Its value is a number: milliseconds, copies, shards, bytes, 1 for required encryption, or a position in [`PUBLIC`].
@@ -205,6 +207,32 @@ impl Policies {
     fn set(&mut self, prefix: &str, setting: Setting, value: u64) {
         let settings = self.by_prefix.entry(self.key_of(prefix)).or_default();
         settings.insert(setting, value);
+    }
+}
+
+/// The policies of a cluster that has a public folder.
+pub(crate) struct PublicFolders(Policies);
+
+impl PublicFolders {
+    /// Returns `None` if the caller sees no policy that publishes files.
+    pub(crate) async fn read(api: &Api) -> Result<Option<Self>, ClientError> {
+        let listed = unless_forbidden(api.policies().await)?;
+        let policies = Policies::new(&listed.unwrap_or_default().items);
+        let mut values = policies
+            .by_prefix
+            .values()
+            .filter_map(|own| own.get(&Setting::Public));
+        let has_public = values.any(|value| *value < PRIVATE);
+        Ok(has_public.then_some(Self(policies)))
+    }
+
+    /// Returns true if everybody can read a file with this id and hash.
+    pub(crate) fn publish(&self, id: &str, hash: &str) -> bool {
+        match self.0.effective(&compared(id), Setting::Public) {
+            None | Some(PRIVATE) => false,
+            Some(INCLUDING_ENCRYPTED) => true,
+            Some(_) => key_id_of(hash).is_none(),
+        }
     }
 }
 

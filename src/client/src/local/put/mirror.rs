@@ -9,8 +9,9 @@ use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
 
 use super::local_files::{LocalFiles, LocalFolder};
 use super::named;
+use super::private_content::PrivateContent;
 use super::stamps::Stamps;
-use super::unmounted::{Emptied, MountPoints, is_users_file};
+use super::unmounted::{Emptied, Losses, MountPoints, is_users_file};
 use crate::catalog::folders::Entry;
 use crate::catalog::rules::encryption::{folder_of, is_encrypted, refuse_exchange, require_plain};
 use crate::catalog::rules::look_alikes::LookAlikes;
@@ -28,6 +29,7 @@ pub(super) struct Comparison {
     pub(super) emptied: BTreeMap<String, Emptied>,
     /// Entries that exist on both sides and have all their copies.
     pub(super) healthy: HashMap<String, Healthy>,
+    pub(super) private_content: PrivateContent,
     /// A failure for each name that is already stored as both a file and a folder.
     pub(super) clashes: Vec<(String, ClientError)>,
     pub(super) notices: Vec<String>,
@@ -112,6 +114,7 @@ struct StoredFolder<'c> {
     extra: Vec<Entry>,
     /// The contents of the users' files among them.
     extra_contents: HashMap<String, blake3::Hash>,
+    losses: Losses,
     /// Ids of the encrypted files among them.
     encrypted_extra: BTreeSet<String>,
     double_names: DoubleNames,
@@ -161,6 +164,7 @@ impl<'c> Comparing<'c> {
         {
             self.result.notices.push(transfer.key_notice(file, options)?);
         }
+        self.mount_points.add_depleted(stored.losses);
         self.set_emptied_aside(&mut stored.extra, &stored.extra_contents);
         if !options.dry_run && options.max_delete.is_none() {
             transfer.confirm_deletion(id, &stored.extra, stored.files)?;
@@ -242,6 +246,7 @@ impl<'c> Comparing<'c> {
     ) {
         let options = &self.writer.options;
         stored.files += usize::from(Kind::of(file.attributes.as_ref()) != Kind::Folder);
+        self.result.private_content.add_stored(&file);
         stored.double_names.add(&file.file_id);
         stored.has_plain_content |= file.file_size > 0 && !is_encrypted(&file);
         let parent = folder_of(&file.file_id).unwrap_or_default();
@@ -254,6 +259,9 @@ impl<'c> Comparing<'c> {
         }
         if let Some(id) = self.local_ids.get(file.file_id.as_str()).copied() {
             stored.common.insert(id);
+            if options.mirror {
+                stored.losses.add_kept(&folder.prefix, id, entry.since_millis);
+            }
             if options.keep_encrypted && stored.refusal.is_none() {
                 stored.refusal = require_plain(&file).err();
             }
@@ -274,6 +282,9 @@ impl<'c> Comparing<'c> {
             if options.keep_encrypted && is_encrypted(&file) {
                 stored.encrypted_extra.insert(file.file_id.clone());
             }
+            stored
+                .losses
+                .add_lost(&folder.prefix, &file.file_id, entry.since_millis);
             if is_users_file(&file.file_id) {
                 let content = digest(&entry.content_id, &file.file_hash);
                 stored.extra_contents.insert(file.file_id.clone(), content);
@@ -369,6 +380,9 @@ pub(super) async fn compare(
     let mut named = named::ids(local);
     named.retain(|id| id.ends_with('/'));
     comparing.staying = Taken::around(&writer.transfer.api, &named).await?;
+    if !local.folders.is_empty() && !writer.options.allow_weaker_policy {
+        comparing.result.private_content = PrivateContent::read(&writer.transfer.api).await?;
+    }
     for folder in &local.folders {
         comparing.compare_folder(folder).await?;
     }

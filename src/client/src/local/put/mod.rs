@@ -6,6 +6,7 @@ mod mirror;
 mod named;
 mod pipe;
 mod pipeline;
+mod private_content;
 mod stamps;
 mod unmounted;
 
@@ -138,6 +139,7 @@ impl Files {
             mut extra,
             emptied,
             healthy,
+            private_content,
             clashes,
             notices,
         } = mirror::compare(&writer, &mut local, &stamps).await?;
@@ -156,9 +158,23 @@ impl Files {
         for folder in emptied.values() {
             sought.extend(folder.contents.iter().copied());
         }
-        let storing = pipeline::store_all(&writer, local.files, healthy, stamps, sought, &mut report);
+        let storing = pipeline::store_all(
+            &writer,
+            local.files,
+            healthy,
+            &private_content,
+            stamps,
+            sought,
+            &mut report,
+        );
         let missing = Box::pin(storing).await?;
-        let unconfirmed = unmounted::confirm(emptied, &missing, options.max_delete, &mut extra);
+        let unconfirmed = unmounted::confirm(
+            emptied,
+            &missing,
+            options.max_delete,
+            &mut extra,
+            &mut report.notices,
+        );
         writer.sum_up(&mut report);
         named::settle_refusals(&writer, &mut report)?;
 

@@ -18,6 +18,7 @@ use zephyrfs_api_client::ClientError;
 use zephyrfs_runtime::panics::blocking;
 
 use super::mirror::{Healthy, content_of};
+use super::private_content::PrivateContent;
 use super::stamps::Stamps;
 use crate::content::attributes::Kind;
 use crate::content::chunking::ChunkFormat;
@@ -67,6 +68,7 @@ pub(super) async fn store_all(
     writer: &Writer,
     files: Vec<LocalFile>,
     healthy: HashMap<String, Healthy>,
+    private_content: &PrivateContent,
     stamps: Stamps,
     mut sought: HashSet<blake3::Hash>,
     report: &mut Report,
@@ -95,7 +97,7 @@ pub(super) async fn store_all(
         report: Mutex::new(report),
     };
     let (hashed, to_begin) = mpsc::channel(BATCH);
-    let hashing = pipeline.hash_all(files, hashed);
+    let hashing = pipeline.hash_all(files, private_content, hashed);
     if writer.options.dry_run {
         tokio::join!(biased; hashing, pipeline.rehearse_all(to_begin));
         return Ok(pipeline.sought.into_inner());
@@ -114,12 +116,19 @@ pub(super) async fn store_all(
 }
 
 impl<'w> Pipeline<'w> {
-    async fn hash_all(&self, files: Vec<LocalFile>, next: Sender<Upload<'w>>) {
+    async fn hash_all(
+        &self,
+        files: Vec<LocalFile>,
+        private_content: &PrivateContent,
+        next: Sender<Upload<'w>>,
+    ) {
         let next = &next;
         let hash_group = |group| async move {
             for file in self.hash(group).await {
                 self.sought.lock().remove(&content_of(&file));
-                if let Some(upload) = self.upload_unless_stored(file) {
+                if let Err(error) = private_content.check(&file) {
+                    self.record_failure(&file.path, error);
+                } else if let Some(upload) = self.upload_unless_stored(file) {
                     pass_on(next, upload).await;
                 }
             }

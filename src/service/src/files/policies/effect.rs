@@ -238,7 +238,7 @@ impl Estimate<'_> {
     }
 }
 
-/// Returns true if a prefix gets more public access from an outer policy. Whoever sets `public` itself knows what it does.
+/// Returns true if a prefix gets more public access from an outer policy. An operator who sets `public` has asked for that.
 pub(super) fn inherits_publicity((old, new): (&Policies, &Policies), prefix: &str) -> bool {
     let start = FileId::from(prefix);
     let inherits = new.0.get(prefix).is_none_or(|row| row.settings.public.is_none());
