@@ -334,10 +334,10 @@ mod tests {
         };
         assert_eq!(check_room(usage(19), &others, also_draining, 3), Err(space));
         let nodes = Shortfall::TooFewNodes { left: 3, needed: 4 };
-        assert_eq!(check_room(usage(1), &others, ByteSize::ZERO, 4), Err(nodes));
         let message =
             "it has chunks that need 4 copies on different nodes, but only 3 nodes would be left in service";
         assert_eq!(nodes.to_string(), message);
+        assert_eq!(check_room(usage(1), &others, ByteSize::ZERO, 4), Err(nodes));
         assert_eq!(
             check_room(usage(0), &others, also_draining, 4),
             Ok(()),
