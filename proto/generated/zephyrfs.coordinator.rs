@@ -2767,15 +2767,18 @@ pub struct UploadCommit {
     pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Checked again before the file appears.
     #[prost(message, optional, tag = "7")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub rules: ::core::option::Option<WriteRules>,
     /// Needed if the begin was deferred.
     #[prost(message, optional, tag = "8")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub deferred: ::core::option::Option<DeferredBegin>,
 }
 /// The rules that a write asks for. Each has a refusal of its own.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteRules {
     /// `paths`: no name is both a file and a folder. `browser`: the write adds no such clash and no look-alike, and no name is empty,
@@ -3135,10 +3138,12 @@ pub struct ComposeFileRequest {
     pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// As in a commit, if the limits have `checks_commits`.
     #[prost(message, optional, tag = "15")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub rules: ::core::option::Option<WriteRules>,
     /// As in a commit, for the last source.
     #[prost(message, optional, tag = "16")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub deferred: ::core::option::Option<DeferredBegin>,
     /// Copy or move a file even if that makes it public, and move it even if its new policy protects it less.

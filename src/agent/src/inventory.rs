@@ -52,6 +52,11 @@ pub trait Storage: Send + Sync + 'static {
     /// The coordinator expects another size for this chunk.
     fn on_wrong_size(&self, chunk_id: &str);
 
+    /// An inventory is about to begin.
+    fn before_listing(&self) -> impl Future<Output = ()> + Send {
+        ready(())
+    }
+
     /// The coordinator has recorded a complete inventory.
     fn on_listed(&self) {}
 
@@ -67,6 +72,7 @@ pub async fn send_inventories(node: &Arc<impl Storage>, demand: &Notify, random:
     let mut recheck = RECHECK_DELAY;
     let mut page_size = PAGE;
     loop {
+        node.before_listing().await;
         let began = Instant::now();
         match send_inventory(node, page_size).await {
             Ok(response) => {

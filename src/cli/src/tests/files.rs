@@ -76,8 +76,9 @@ fn commit_with_an_unknown_outcome_is_not_denied_by_later_failures() {
 
 #[test]
 fn put_gives_up_after_the_first_batch_that_is_refused_until_the_timeout() {
-    // This serves as the limits, as an empty list, and as the result of a batch.
+    // This serves as the limits, as a passed check, as an empty list, and as the result of a batch.
     let response = json!({
+        "limits": {"can_keep_attributes": true},
         "max_file_size": 9, "max_chunk_size": 1 << 30, "max_chunks": 9, "max_files": 1, "max_file_id_length": 99, "can_keep_attributes": true,
         "items": [], "next_page_token": null,
         "results": [{"refusal": {"error": "unavailable", "is_temporary": true}}],

@@ -59,6 +59,9 @@ const PIPE_STEPS: [PipeStep; 3] = [
 const FIRST_CHUNKS_PER_SEGMENT: u64 = 4;
 const MAX_CHUNKS_PER_SEGMENT: u64 = 256;
 
+/// The chunks of a body end at each multiple of this size.
+const BODY_SEGMENT: u64 = 8 << 20;
+
 /// From this offset on, a body has larger chunks.
 const LARGE_BODY: u64 = 16 << 30;
 
@@ -172,15 +175,18 @@ impl Chunker {
                     segment_size: chunk_size * count,
                 }
             }
-            Schedule::Body { offset } if offset.saturating_add(self.bytes) < LARGE_BODY => Cut {
-                chunk_size: self.chosen_or(USUAL_CHUNK),
-                // The first one is short, so that sending begins early. Each costs a log entry.
-                segment_size: if self.bytes == 0 {
-                    8 << 20
-                } else {
-                    SEGMENT_IN_MEMORY
-                },
-            },
+            Schedule::Body { offset } if offset.saturating_add(self.bytes) < LARGE_BODY => {
+                let chunk_size = self.chosen_or(USUAL_CHUNK);
+                // Each segment costs a log entry. So after the first one, two become one, unless that would move a boundary.
+                let is_double = self.bytes > 0
+                    && BODY_SEGMENT.is_multiple_of(chunk_size)
+                    && offset.saturating_add(self.bytes + BODY_SEGMENT) < LARGE_BODY;
+                let segment_size = if is_double { 2 * BODY_SEGMENT } else { BODY_SEGMENT };
+                Cut {
+                    chunk_size,
+                    segment_size,
+                }
+            }
             Schedule::Body { .. } => Cut {
                 chunk_size: self.chosen_or(16 << 20),
                 segment_size: 16 << 20,
@@ -329,7 +335,7 @@ mod tests {
         let of = |offset, length, limits| cut(Chunker::new(Schedule::Body { offset }, None, &limits), length);
         assert_eq!(
             of(0, 17 * MIB, default_limits()),
-            [vec![(4, 4 * MIB), (1, MIB)], vec![(2, 8 * MIB), (1, MIB)]]
+            [vec![(4, 4 * MIB), (1, MIB)], vec![(1, 8 * MIB), (1, 9 * MIB)]]
         );
         assert_eq!(
             of(0, MAX_BODY_FILE, default_limits())[0],

@@ -627,10 +627,11 @@ impl<'r> Round<'r> {
         };
         let client = chunk.tickets.client(node);
         let name = chunk.name_on(node);
+        let is_assigned = chunk.targets.assigned.iter().any(|id| id == node);
         let wanted = Wanted {
             receipt: chunk.targets.needs_receipt,
-            // A node gets the tickets for forwarding as a recorded holder.
-            voucher: self.vouchers.is_some() && forward_to.is_empty(),
+            // A voucher counts only for an assigned copy. A node gets the tickets for forwarding as a recorded holder.
+            voucher: self.vouchers.is_some() && is_assigned && forward_to.is_empty(),
         };
         let sending = client.put_body(address, &name, chunk.size, body, wanted, forward_to);
         let stored = match sending.await {

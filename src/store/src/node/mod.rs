@@ -520,6 +520,16 @@ impl Storage for Node {
         Some(&self.process)
     }
 
+    /// A late report of a voucher must not revive a copy that the inventory has missed.
+    async fn before_listing(&self) {
+        if let Err(error) = self.confirmations.flush().await {
+            tracing::debug!(
+                ?error,
+                "Cannot report the chunks with vouchers; the inventory covers them"
+            );
+        }
+    }
+
     fn on_listed(&self) {
         self.is_listing.store(false, Ordering::Relaxed);
     }
