@@ -3368,6 +3368,11 @@ pub struct Subfolder {
     #[serde(default)]
     #[schema(required)]
     pub size: i64,
+    /// Creation time of the first entry that the page found in it, in Unix seconds.
+    #[prost(int64, tag = "4")]
+    #[serde(default)]
+    #[schema(required)]
+    pub first_created_at: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetFileVersionRequest {

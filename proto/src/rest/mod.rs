@@ -9,6 +9,7 @@
     reason = "fields whose names say everything have no description"
 )]
 
+mod batches;
 pub mod bounded;
 mod changes;
 mod cluster;
@@ -20,6 +21,7 @@ mod sharing;
 mod transfers;
 mod values;
 
+pub use batches::*;
 pub use changes::*;
 pub use cluster::*;
 pub use common::*;

@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 import time
+import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from statistics import median
@@ -44,6 +45,9 @@ def register(benchmarks: Benchmarks) -> None:
     parser = benchmarks.add("encryption", measure_encryption)
     add_count(parser, "--rounds", 5, "alternating rounds")
     add_count(parser, "--mib", 512, "size of the file")
+    parser = benchmarks.add("folders", measure_folders)
+    add_count(parser, "--rounds", 5, "rounds")
+    add_count(parser, "--files", 10_000, f"files of {SMALL_BYTES:,} bytes")
     parser = benchmarks.add("mirror", measure_mirror)
     add_count(parser, "--files", 30_000, f"files of {SMALL_BYTES:,} bytes")
 
@@ -165,6 +169,40 @@ def measure_encryption(options: Options) -> None:
         plain = median(durations[verb, "plain"])
         encrypted = median(durations[verb, "encrypted"])
         print_row(verb, f"{plain:.2f}", f"{encrypted:.2f}", f"{plain / encrypted:.2f}")
+
+
+def measure_folders(options: Options) -> None:
+    """Copying, moving, deleting, restoring and archiving a folder of many small files."""
+    # The seconds and the CPU seconds of the coordinator in each round, by operation.
+    measured: dict[str, list[tuple[float, float]]] = collections.defaultdict(list)
+    with deployed(binaries(), nodes=NODES) as network:
+        gateway = network.add_gateway()
+        [replica] = network.replicas.values()
+        write_random_folder(network.root / "small", options.files, SMALL_BYTES)
+        network.run("coordinator", "file", "put", "small")
+
+        def archive() -> None:
+            with urllib.request.urlopen(f"{gateway.http}/api/archive?folder=small/") as response:
+                response.read()
+
+        def command(*arguments: str) -> Callable[[], object]:
+            return functools.partial(network.run, "coordinator", "file", *arguments)
+
+        for number in range(options.rounds):
+            operations = {
+                "copy": command("copy", "-r", "small", f"copied-{number}"),
+                "move": command("move", "-r", f"copied-{number}", f"moved-{number}"),
+                "delete": command("delete", "-r", f"moved-{number}"),
+                "restore": command("restore", f"moved-{number}"),
+                "ZIP archive": archive,
+            }
+            for name, operation in operations.items():
+                before = tree_cpu_seconds(replica.pid)
+                duration = seconds(operation)
+                measured[name].append((duration, tree_cpu_seconds(replica.pid) - before))
+    print_header(f"{options.files:,} files, medians", "seconds", "CPU seconds of the coordinator")
+    for name, rounds in measured.items():
+        print_row(name, *(f"{median(values):.2f}" for values in zip(*rounds, strict=True)))
 
 
 def measure_mirror(options: Options) -> None:

@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
 use zephyrfs_api_client::{Api, ClientError, Endpoints, NodeClient, Replicas, Token};
 use zephyrfs_cipher::EncryptionKey;
-use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
+use zephyrfs_proto::coordinator::{ChunkOnNode, FileRecord, GetFileInfoResponse};
 
+pub use crate::catalog::batches::{ANY_NAME, change_files, find_first_files};
 pub use crate::catalog::rules::encryption::is_encrypted;
-pub use crate::catalog::rules::moves::{MoveRules, Placement};
-pub use crate::catalog::rules::names::{Clash, NameRules};
+pub use crate::catalog::rules::moves::MoveRules;
 pub use crate::catalog::rules::policies::{PolicyChange, PolicyComparison};
 pub use crate::content::budget::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
 pub use crate::content::names::{has_other_forms, unescape};
@@ -33,10 +33,14 @@ pub use crate::put::writer::MAX_SMALL_FILE;
 use crate::transfer::Transfer;
 use crate::transfer::files::{Files, Proxied};
 use crate::transfer::shortcuts::FirstChunk;
+use crate::transfer::upcoming::UpcomingReads;
 use crate::transfer::visitors::Visitor;
 
 /// Outlasts an election, and ends before callers usually give up.
 const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Chunks of each file whose tickets are issued together with those of other files.
+const EXPECTED_CHUNKS: usize = 8;
 
 /// Connections without credentials, which all callers share.
 pub struct Proxy {
@@ -51,6 +55,8 @@ pub struct Caller {
     files: Files,
     /// From the last lookup, for the next read. A layout cannot keep it, because callers share those.
     first_chunk: Arc<Mutex<FirstChunk>>,
+    /// Set if the reads of several files share their nodes and their requests for tickets.
+    common_reader: Option<Reader>,
 }
 
 impl Proxy {
@@ -114,6 +120,7 @@ impl Proxy {
         Caller {
             files,
             first_chunk: Arc::default(),
+            common_reader: None,
         }
     }
 }
@@ -138,12 +145,30 @@ impl Caller {
         self
     }
 
-    /// Returns the same caller for a read that runs beside others.
+    /// Returns the same caller for the reads of these files, in this order. They share their requests to the coordinator.
     #[must_use]
-    pub fn for_another_read(&self) -> Self {
+    pub fn for_reads_of<'f>(&self, files: impl Iterator<Item = &'f FileRecord>) -> Self {
+        let mut places = Vec::new();
+        for file in files {
+            // A large file takes so long that its tickets would be too old.
+            for chunk in file.chunks.iter().take(EXPECTED_CHUNKS) {
+                places.extend(chunk.stored_at_nodes.iter().map(|node| ChunkOnNode {
+                    chunk_id: chunk.chunk_id.clone(),
+                    node_id: node.clone(),
+                    file_id: file.file_id.clone(),
+                    upload_id: String::new(),
+                }));
+            }
+        }
+        let mut transfer = Transfer::new(&self.files);
+        transfer.upcoming = UpcomingReads::of(places);
         Self {
             files: self.files.clone(),
             first_chunk: Arc::default(),
+            common_reader: Some(Reader {
+                transfer: Arc::new(transfer),
+                owner: ChunkOwner::CurrentFile,
+            }),
         }
     }
 
@@ -176,6 +201,9 @@ impl Caller {
 
     /// Yields the verified bytes of a range of a file.
     pub fn read(&self, layout: Arc<Layout>, range: Range<u64>, budget: &Budget) -> VerifiedBytes {
+        if let Some(reader) = &self.common_reader {
+            return reader.stream(layout, range, budget);
+        }
         let reader = Reader::new(&self.files, ChunkOwner::CurrentFile);
         let first_chunk = std::mem::take(&mut *self.first_chunk.lock());
         reader.transfer.prepare_read(first_chunk);

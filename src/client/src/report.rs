@@ -31,6 +31,7 @@ impl Outcome {
             "new" => Self::New,
             "updated" => Self::Updated,
             "unchanged" => Self::Unchanged,
+            "deleted" => Self::Deleted,
             _ => Self::Replaced,
         }
     }

@@ -364,6 +364,9 @@ pub struct KnownNode {
     pub tasks: usize,
 }
 
+/// Rows of files that [`Engine::file_rows`] loads at the same time. Each can be large.
+const FILES_AT_ONCE: usize = 4;
+
 /// Orders commands, applies them, and serves reads from the resulting state.
 #[async_trait]
 pub trait Engine: Send + Sync + 'static {
@@ -373,6 +376,54 @@ pub trait Engine: Send + Sync + 'static {
     /// # Errors
     /// [`EngineError`]. Only [`EngineError::UnknownOutcome`] leaves open whether the command takes effect.
     async fn execute(&self, proposal: Proposal, timeout: Duration) -> Result<At<Response>, EngineError>;
+
+    /// Like [`Engine::execute`] for each proposal, in any order. `None` if that would not be cheaper; nothing was changed then.
+    async fn execute_together(
+        &self,
+        _proposals: &[Proposal],
+        _timeout: Duration,
+    ) -> Option<Vec<Result<At<Response>, EngineError>>> {
+        None
+    }
+
+    /// Returns the rows of the first of these files, in their order, from one state or several. It stops soon after they list
+    /// `max_chunks` chunks, but reads at least one file.
+    ///
+    /// # Errors
+    /// Same as [`Engine::view`].
+    async fn file_rows(
+        &self,
+        files: &[FileId],
+        max_chunks: usize,
+        mut freshness: Freshness,
+    ) -> Result<At<Vec<Option<FileRow>>>, EngineError> {
+        let mut rows = Vec::new();
+        let mut chunks = 0;
+        for group in files.chunks(FILES_AT_ONCE) {
+            let reads = ReadSet {
+                files: group.to_vec(),
+                ..ReadSet::default()
+            };
+            let At { index, value: view } = self.view(reads, freshness).await?;
+            freshness = Freshness {
+                consistency: Consistency::Local,
+                at_least: Some(index),
+                max_staleness: None,
+            };
+            for file in group {
+                let row = view.files.get(file);
+                chunks += row.map_or(0, |row| row.chunks.len());
+                rows.push(row.cloned());
+            }
+            if chunks >= max_chunks {
+                break;
+            }
+        }
+        Ok(At {
+            index: freshness.at_least.unwrap_or_default(),
+            value: rows,
+        })
+    }
 
     /// Loads rows by key from one consistent state.
     ///
@@ -412,6 +463,21 @@ pub trait Engine: Send + Sync + 'static {
         limit: usize,
         freshness: Freshness,
     ) -> Result<At<Page<FileId, FileRow>>, EngineError>;
+
+    /// Like [`Engine::files`] for this replica's state, with only the first file of each subfolder. `None` if that would not be
+    /// cheaper than a read for each subfolder.
+    ///
+    /// # Errors
+    /// Same as [`Engine::view`].
+    async fn first_files(
+        &self,
+        _prefix: &str,
+        _delimiter: &str,
+        _after: Option<FileId>,
+        _limit: usize,
+    ) -> Result<Option<Page<FileId, FileRow>>, EngineError> {
+        Ok(None)
+    }
 
     /// Like [`Engine::files`] for this replica's state, with only the sizes, and without the entries of folders. `None` if that
     /// would not be cheaper.

@@ -5,7 +5,6 @@ use std::fmt::Display;
 use axum::http::StatusCode;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::{Extension, Json};
-use zephyrfs_client::proxy::Clash;
 use zephyrfs_client::{Cause, ClientError, SpoolError};
 use zephyrfs_runtime::Throttle;
 use zephyrfs_server::http::ForeignHost;
@@ -207,21 +206,6 @@ pub(crate) fn found<T>(result: Result<T>) -> Result<Option<T>> {
     }
 }
 
-impl From<Clash> for Failure {
-    fn from(clash: Clash) -> Self {
-        let message = match clash.stored().strip_suffix('/') {
-            Some(name) => {
-                format!("{name} is a folder; add a slash and the name of the file, or rename the folder")
-            }
-            None => format!(
-                "{} is a file, so a folder cannot have its name; choose another name, or rename the file",
-                clash.stored()
-            ),
-        };
-        Code::OperationAborted.with(message)
-    }
-}
-
 /// Tells the operator about a refused host name, because S3 clients often show only the status.
 pub(crate) fn log_refused_host(remedy: &str) {
     static THROTTLE: Throttle = Throttle::new(std::time::Duration::from_secs(60));
@@ -298,13 +282,20 @@ fn code_of_rejection(status: StatusCode, cause: Option<Cause>) -> Code {
     }
 }
 
-impl IntoResponse for Failure {
-    fn into_response(mut self) -> Response {
-        let body = Json(serde_json::json!({
+impl Failure {
+    /// Returns the body of an error of the HTTP API.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({
             "error": format!("{:?}", self.code),
             "details": self.message,
             "for_people": self.for_people(),
-        }));
+        })
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(mut self) -> Response {
+        let body = Json(self.to_json());
         if self.code == Code::Unauthenticated {
             self.header = Some(("www-authenticate", "Bearer".to_owned()));
         }

@@ -41,9 +41,9 @@ pub use drains::{
     DrainStatus, Drains, LeftChunk, MAX_NAMED_CHUNKS, NodeStateRequest, NodeStateSet, StopCheck, TooFewNodes,
 };
 pub use files::{
-    BegunUpload, ChangedPolicy, FileChunkDetails, FileDetails, FileListQuery, FileRegistration, FileResults,
-    FileSummary, Files, FolderEntry, FolderPage, PolicyDetails, PolicyEffect, PolicyList, PurgedVersions,
-    RegisteredFile, RegisteredFiles, StagedFile, UploadLimits,
+    BegunUpload, ChangeResult, ChangedPolicy, FileChunkDetails, FileDetails, FileListQuery, FileRegistration,
+    FileResults, FileSummary, Files, FolderEntry, FolderPage, PolicyDetails, PolicyEffect, PolicyList,
+    PurgedVersions, RegisteredFile, RegisteredFiles, StagedFile, UploadFilter, UploadLimits,
 };
 pub use health::{
     ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, RepairStatus, TaskCount, Why, WhyCopy,

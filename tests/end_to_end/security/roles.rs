@@ -62,7 +62,7 @@ fn permitted(operation: &str) -> &'static [&'static str] {
     ];
     match operation {
         "RegisterFile" | "RegisterFiles" | "BeginUploads" | "BeginCheckedUpload" | "CommitUploads"
-        | "AbortUpload" | "ComposeFile" => &["client", "limited", "n1", "operator"],
+        | "AbortUpload" | "ComposeFile" | "ChangeFiles" => &["client", "limited", "n1", "operator"],
         "DeleteFile" | "RestoreFile" => &["client", "limited", "operator"],
         "RegisterNode"
         | "UnregisterNode"

@@ -122,6 +122,25 @@ def test_move_warns_of_other_policies(page, network, user):
     wait_for(lambda: requests.get(f"{user.url}/files/{user.folder}site/a").ok, "the move")
 
 
+def test_folder_is_renamed_deleted_and_restored_with_one_request_each(page, user):
+    for number in range(12):
+        user.put(f"old/{number}")
+    page.get(user.link)
+    page.press("Actions for old", "Rename")
+    page.fill("New name", "new")
+    page.press("Rename")
+    page.shows("Renamed 12 files.")
+    page.lists("new")
+    page.press("Actions for new", "Delete")
+    page.shows("This deletes 12 files")
+    page.press("Delete")
+    page.shows("Deleted 12 files.")
+    page.press("Undo")
+    page.shows("Restored 12 files.")
+    addresses = page.execute_script("return performance.getEntriesByType('resource').map(({name}) => name)")
+    assert sum(address.endswith("/api/changes") for address in addresses) == 3
+
+
 def test_deleted_folder_returns_with_one_action(page, network, user):
     network.command("policy", "set", user.folder, "--keep-deleted", "30d")
     user.put("holiday/empty/", b"")

@@ -7,9 +7,12 @@ use zephyrfs_proto::coordinator::{
     IssueTicketsResponse, ListFolderResponse, PurgeVersionsRequest, PurgeVersionsResponse,
     RestoreFileRequest, RestoreFileResponse,
 };
-use zephyrfs_proto::rest::{ChunkDetails, CorsRules, FileAccess, GetFileInfoResponse, List, Success};
+use zephyrfs_proto::rest::{
+    ChangeFilesRequest, ChangeFilesResponse, ChunkDetails, CorsRules, FileAccess, FindFilesRequest,
+    FindFilesResponse, GetFileInfoResponse, List, Success,
+};
 
-use super::{Api, ApiCall, Pages};
+use super::{Api, ApiCall, Batch, Pages};
 use crate::{ClientError, Moment, Request, RetrySafety};
 
 /// A version of a file other than the current one.
@@ -177,9 +180,24 @@ impl Api {
         self.call(Request::delete(["files", id], self.new_key()))
     }
 
-    /// Deletes a file as a part of the whole folder with this prefix, so that a restore of the folder knows what it held.
-    pub fn delete_with_folder<'r>(&self, id: &'r str, folder: &str) -> ApiCall<'r, Success> {
-        self.call(Request::delete(["files", id], self.new_key()).query("with_folder", folder.to_owned()))
+    /// Copies, moves, deletes or restores files. Each has its own result.
+    pub async fn change_files(
+        &self,
+        changes: &ChangeFilesRequest,
+    ) -> Result<Batch<ChangeFilesResponse>, ClientError> {
+        self.post(&["file-changes"], changes, self.new_key())
+            .batch()
+            .await
+    }
+
+    /// Returns files or versions with their chunks. If those are many, only the first files get a result.
+    pub async fn find_files(
+        &self,
+        files: &FindFilesRequest,
+    ) -> Result<Batch<FindFilesResponse>, ClientError> {
+        self.post(&["file-lookups"], files, RetrySafety::ReadOnly)
+            .batch()
+            .await
     }
 
     /// Deletes a file if it has this hash. Otherwise the call fails with status 412.

@@ -75,6 +75,12 @@ impl Api {
         Pages::new(self, Request::get(["uploads"])).with_prefix(prefix)
     }
 
+    /// Like [`Self::uploads`], from the file `start_at` on, and with each multipart upload only once.
+    pub fn multipart_uploads(&self, prefix: &str, start_at: &str) -> Pages<List<UploadSummary>> {
+        let uploads = self.uploads(prefix).with_filter("start_at", start_at);
+        uploads.with_filter("without_s3_parts", "true")
+    }
+
     /// Copies, moves or joins files.
     pub fn compose(&self, composition: &ComposeFileRequest) -> ApiCall<'static, ComposeFileResponse> {
         self.post(&["compositions"], composition, self.new_key())

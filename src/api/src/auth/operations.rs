@@ -34,6 +34,7 @@ static OPERATIONS: &[Operation] = &[
     operation("GetFileAccess", Read),
     operation("FindChunkLocations", Read),
     operation("FindChunks", Read),
+    operation("FindFiles", Read),
     operation("ListFiles", Read),
     operation("GetNode", UseNodes),
     operation("ListNodes", UseNodes),
@@ -78,6 +79,8 @@ static OPERATIONS: &[Operation] = &[
     operation("CommitUploads", RegisterFiles),
     operation("AbortUpload", RegisterFiles),
     operation("ComposeFile", RegisterFiles),
+    // The service also requires `DeleteFiles` for each deletion and restore.
+    operation("ChangeFiles", RegisterFiles),
     operation("DeleteFile", DeleteFiles),
     operation("RestoreFile", DeleteFiles),
 

@@ -174,7 +174,7 @@ fields!(entry: FolderEntry => {
     file: Some(FileSummary { id: entry.new_id.unwrap_or_else(|| entry.id.public()), file: entry.file }),
 } for wire::FolderEntry);
 
-fields!(folder: wire::Subfolder => { prefix, files, size } for wire::Subfolder);
+fields!(folder: wire::Subfolder => { prefix, files, size, first_created_at } for wire::Subfolder);
 
 fields!(unknown: wire::UnknownHistory => { prefix, exact, reason } for wire::UnknownHistory);
 

@@ -57,6 +57,8 @@ mod watch;
 mod why;
 mod windows;
 
+pub(crate) use uploads::refusal;
+
 pub(crate) use cluster::cluster_status;
 pub(crate) use policies::{check_expiry_has_prefix, policy_removal};
 pub(crate) use windows::acknowledgement;

@@ -30,7 +30,8 @@ impl Convert<Attributes> for wire::FileAttributes {
     }
 }
 
-fn refusal(error: &ServiceError) -> Option<wire::Refusal> {
+/// Describes the error for one file of a batch.
+pub(crate) fn refusal(error: &ServiceError) -> Option<wire::Refusal> {
     let status = error_status(error);
     Some(wire::Refusal {
         code: status.grpc.into(),

@@ -1,16 +1,16 @@
 //! Copies and moves files without transferring their content.
 
-use futures::{StreamExt as _, stream};
-use zephyrfs_api_client::ClientError;
+use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_cipher::key_id_of;
-use zephyrfs_proto::coordinator::ComposeFileRequest;
+use zephyrfs_proto::coordinator::WriteRules;
+use zephyrfs_proto::rest::{FileAction, FileChange};
 use zephyrfs_runtime::prefix::Prefix;
 
-use super::folders::{REQUESTS, prefix_of};
+use super::dry_run::Planned;
+use super::folders::prefix_of;
 use super::listing::{Version, Versions, When};
 use super::rules::encryption::folder_of;
-use super::rules::moves::{MoveRules, Placement};
-use super::rules::names::Taken;
+use super::rules::moves::MoveRules;
 use super::rules::policies::PolicyComparison;
 use crate::content::attributes::Kind;
 use crate::content::names::composed;
@@ -45,7 +45,6 @@ struct Copying<'c> {
     source: String,
     target: String,
     existing: Versions,
-    taken: Taken,
 }
 
 impl Files {
@@ -109,8 +108,6 @@ impl Files {
         } else {
             transfer.file_versions(&target, When::Now).await?
         };
-        let mut taken = Taken::around(&transfer.api, std::slice::from_ref(&target)).await?;
-        taken.ids.extend(existing.keys().cloned());
         let copying = Copying {
             transfer,
             options,
@@ -119,7 +116,6 @@ impl Files {
             source,
             target,
             existing,
-            taken,
         };
         let about_encryption = Box::pin(copying.encryption_notice(&files)).await?;
         let mut notices = Box::pin(copying.settle_policies(&files)).await?;
@@ -171,6 +167,16 @@ fn folder_like(id: &str, prefix: &str) -> Option<String> {
     folders
         .find(|folder| composed(folder) == prefix)
         .map(str::to_owned)
+}
+
+fn exists(target: &str) -> ClientError {
+    ClientError::Refused(format!("{target} exists; add --overwrite to replace it"))
+}
+
+/// What one entry needs.
+enum Step {
+    Change(Planned),
+    None(Outcome),
 }
 
 impl Copying<'_> {
@@ -318,50 +324,62 @@ impl Copying<'_> {
         let (folders, files): (Vec<_>, Vec<_>) = entries
             .into_iter()
             .partition(|(_, version)| version.kind == Kind::Folder);
-        let mut begins_rename = self.moves && self.is_folder && !self.options.dry_run;
+        let mut begins_rename = self.moves && self.is_folder;
         for entries in [files, folders] {
             if !report.failures.is_empty() {
                 break;
             }
-            let place = |(id, version): (String, Version), begins_rename: bool| async move {
-                let target = self.new_id(&id);
-                let result = self
-                    .place((id.as_str(), target.as_str()), &version, begins_rename)
-                    .await;
-                (id, version.entry(target), result)
-            };
-            let mut entries = entries.into_iter();
             let mut results = Vec::new();
-            // The first move that succeeds records the rename, so no other one may overtake it.
-            while begins_rename && let Some(entry) = entries.next() {
-                let placed = place(entry, true).await;
-                begins_rename = placed.2.is_err();
-                results.push(placed);
-            }
-            let others = stream::iter(entries).map(|entry| place(entry, false));
-            results.extend(others.buffer_unordered(REQUESTS).collect::<Vec<_>>().await);
-            for (id, entry, result) in results {
-                match result {
-                    Ok(outcome) => report.record(vec![(entry, Ok(outcome))]),
-                    Err(error) => report.failures.push((id, error)),
+            let mut due = Vec::new();
+            let mut changes = Vec::new();
+            for (id, version) in entries {
+                match self.plan(&id, &version, begins_rename) {
+                    Ok(Step::Change(planned)) => {
+                        due.push((id, version));
+                        changes.push(planned);
+                    }
+                    Ok(Step::None(outcome)) => results.push(((id, version), Ok(outcome))),
+                    Err(error) => results.push(((id, version), Err(error))),
                 }
+            }
+            let changed = self
+                .transfer
+                .change(changes, WriteRules::PATHS, self.options.dry_run)
+                .await;
+            begins_rename &= !changed.iter().any(Result::is_ok);
+            results.extend(due.into_iter().zip(changed));
+            for ((id, version), result) in results {
+                let target = self.new_id(&id);
+                let error = match result {
+                    Ok(outcome) => {
+                        let outcome = if target.is_empty() {
+                            Outcome::Skipped
+                        } else {
+                            outcome
+                        };
+                        report.record(vec![(version.entry(target), Ok(outcome))]);
+                        continue;
+                    }
+                    // The entry that was to be dropped is gone already.
+                    Err(error) if target.is_empty() && error.status() == Some(StatusCode::NOT_FOUND) => {
+                        continue;
+                    }
+                    Err(error) if error.status() == Some(StatusCode::PRECONDITION_FAILED) => exists(&target),
+                    Err(error) => error,
+                };
+                report.failures.push((id, error));
             }
         }
         report.sorted()
     }
 
-    async fn place(
-        &self,
-        (id, target): (&str, &str),
-        version: &Version,
-        begins_rename: bool,
-    ) -> Result<Outcome, ClientError> {
-        let exists = || ClientError::Refused(format!("{target} exists; add --overwrite to replace it"));
+    fn plan(&self, id: &str, version: &Version, begins_rename: bool) -> Result<Step, ClientError> {
+        let target = &self.new_id(id);
         if id == target {
-            return Ok(Outcome::Unchanged);
+            return Ok(Step::None(Outcome::Unchanged));
         }
         if target.is_empty() {
-            return self.drop_folder_entry(id, version).await;
+            return self.drop_folder_entry(id, version);
         }
         if self.is_folder && target.starts_with(&self.source) {
             return Err(ClientError::Invalid(format!(
@@ -375,53 +393,52 @@ impl Copying<'_> {
         // A repeated copy of a folder skips the files that have arrived.
         let skips_equal = self.is_folder && !self.moves && !self.options.overwrite;
         let expected = match existing {
-            None => match self.taken.in_way_of(target) {
-                Some(clash) => return Err(clash.into()),
-                None => Outcome::New,
-            },
-            Some(old) if skips_equal && old.has_content_of(version) => return Ok(Outcome::Unchanged),
-            Some(_) if !may_replace => return Err(exists()),
+            None => Outcome::New,
+            Some(old) if skips_equal && old.has_content_of(version) => {
+                return Ok(Step::None(Outcome::Unchanged));
+            }
+            Some(_) if !may_replace => return Err(exists(target)),
             Some(old) if old.has_content_of(version) => Outcome::Unchanged,
             Some(_) => Outcome::Replaced,
         };
 
         // A dry run has not set the policies that would protect the files.
         let lacks_policies = self.options.with_policies && self.options.dry_run;
-        let placement = Placement {
-            source: id,
-            target,
-            moves: self.moves,
-            may_replace,
-            allows_weaker_policy: self.options.allow_weaker_policy || lacks_policies,
-            renames_folder: begins_rename.then_some(self.source.as_str()),
+        let action = if self.moves {
+            FileAction::Move
+        } else {
+            FileAction::Copy
         };
-        if self.options.dry_run {
-            return self
-                .transfer
-                .rehearse(placement.request(), version.size, expected)
-                .await;
-        }
-        placement.carry_out(&self.transfer.api).await?.ok_or_else(exists)
+        let change = FileChange {
+            source_id: id.to_owned(),
+            // An empty hash demands that there is no such file.
+            replaces: (!may_replace).then(String::new),
+            allow_weaker_policy: self.options.allow_weaker_policy || lacks_policies,
+            folder: begins_rename.then(|| self.source.clone()),
+            ..FileChange::new(action, target)
+        };
+        Ok(Step::Change(Planned {
+            change,
+            size: version.size,
+            expected,
+        }))
     }
 
     /// Handles the entry of a folder whose content goes to the top. The top folder has no entry that it could become.
-    async fn drop_folder_entry(&self, id: &str, version: &Version) -> Result<Outcome, ClientError> {
+    fn drop_folder_entry(&self, id: &str, version: &Version) -> Result<Step, ClientError> {
         if version.size > 0 {
             return Err(ClientError::Refused(format!(
                 "{id} itself has content, which the top folder cannot take; choose another target"
             )));
         }
-        if self.moves && !self.options.dry_run {
-            self.transfer.api.delete_file(id).optional().await?;
+        if !self.moves {
+            return Ok(Step::None(Outcome::Skipped));
         }
-        Ok(Outcome::Skipped)
-    }
-}
-
-impl Transfer {
-    pub(crate) async fn compose(&self, request: &ComposeFileRequest) -> Result<Outcome, ClientError> {
-        let response = self.api.compose(request).await?;
-        Ok(Outcome::named(&response.outcome))
+        Ok(Step::Change(Planned {
+            change: FileChange::new(FileAction::Delete, id),
+            size: 0,
+            expected: Outcome::Skipped,
+        }))
     }
 }
 

@@ -1,12 +1,22 @@
 //! Finds the refusals that a dry run has to report. The coordinator judges single changes.
 
 use zephyrfs_api_client::{ClientError, StatusCode};
-use zephyrfs_proto::coordinator::ComposeFileRequest;
+use zephyrfs_proto::rest::FileChange;
 
+use super::batches::{Answer, send_changes};
 use crate::put::writer;
 use crate::report::Outcome;
 use crate::transfer::Transfer;
 use crate::transfer::growth::{quota_prefix, refusal};
+
+/// A change, with what a dry run needs to know about it.
+pub(crate) struct Planned {
+    pub(crate) change: FileChange,
+    /// The size that the file will have.
+    pub(crate) size: u64,
+    /// What a dry run reports if the coordinator has no objection.
+    pub(crate) expected: Outcome,
+}
 
 impl Transfer {
     /// Checks new content of a file against its policy. A deletion has the size 0.
@@ -26,33 +36,43 @@ impl Transfer {
         self.growth.resize(id, size, limits.quota)
     }
 
-    /// Checks a copy, move or restore of a file with this size. Returns `expected` if it would succeed.
-    pub(crate) async fn rehearse(
+    /// Makes changes, or finds out what they would do.
+    pub(crate) async fn change(
         &self,
-        mut request: ComposeFileRequest,
-        mut size: u64,
-        expected: Outcome,
-    ) -> Result<Outcome, ClientError> {
-        request.dry_run = true;
-        let id = &request.file_id;
-        let limits = writer::limits(self, Some(id)).await?;
-        match self.compose(&request).await {
+        planned: Vec<Planned>,
+        names: &str,
+        dry_run: bool,
+    ) -> Vec<Result<Outcome, ClientError>> {
+        let changes = planned.iter().map(|planned| planned.change.clone()).collect();
+        let answers = send_changes(&self.api, changes, names, dry_run).await;
+        let result = |(planned, answer): (Planned, Answer)| {
+            if dry_run {
+                self.add_up(&planned, answer)
+            } else {
+                answer.outcome
+            }
+        };
+        planned.into_iter().zip(answers).map(result).collect()
+    }
+
+    /// Judges the quota of a change together with those before it.
+    fn add_up(&self, planned: &Planned, answer: Answer) -> Result<Outcome, ClientError> {
+        match answer.outcome {
             // Earlier changes of this run may make room.
             Err(error)
-                if error.status() == Some(StatusCode::INSUFFICIENT_STORAGE) && limits.quota.is_some() => {}
+                if error.status() == Some(StatusCode::INSUFFICIENT_STORAGE) && answer.quota.is_some() => {}
             Err(error) => return Err(error),
             Ok(_) => {}
         }
-        if request.remove_sources
-            && let Some(quota) = limits.quota
-            && let [source] = &request.sources[..]
-        {
-            let before = writer::limits(self, Some(&source.file_id)).await?.quota;
-            // A move within one quota needs no room.
-            if before.is_some_and(|before| quota_prefix(&source.file_id, before) == quota_prefix(id, quota)) {
-                size = 0;
-            }
-        }
-        self.growth.resize(id, size, limits.quota).map(|()| expected)
+        let FileChange {
+            file_id, source_id, ..
+        } = &planned.change;
+        let quotas = answer.source_quota.zip(answer.quota);
+        // A move within one quota needs no room.
+        let stays =
+            quotas.is_some_and(|(old, new)| quota_prefix(source_id, old) == quota_prefix(file_id, new));
+        let size = if stays { 0 } else { planned.size };
+        self.growth.resize(file_id, size, answer.quota)?;
+        Ok(planned.expected)
     }
 }

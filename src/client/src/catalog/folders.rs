@@ -1,9 +1,11 @@
 //! The files of a folder: those whose ids start with its id and a slash.
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use zephyrfs_api_client::ClientError;
+use futures::TryStreamExt as _;
+use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_proto::coordinator::{AbortUploadRequest, FileSummary};
+use zephyrfs_proto::rest::{FileAction, FileChange};
 
+use super::batches::{ANY_NAME, change_files};
 use crate::content::attributes::Kind;
 use crate::report::{Outcome, Report};
 use crate::transfer::Transfer;
@@ -40,9 +42,10 @@ impl Files {
     /// # Errors
     /// `NotFound` or the error of a request.
     pub async fn delete(&self, id: &str) -> Result<(), ClientError> {
-        match self.api().delete_file(id).optional().await? {
-            Some(_) => Ok(()),
-            None => Err(no_file(id)),
+        let deletion = vec![FileChange::new(FileAction::Delete, id)];
+        match change_files(&self.api(), deletion, ANY_NAME).await.pop() {
+            Some(Err(error)) if is_missing(&error) => Err(no_file(id)),
+            result => result.transpose().map(drop),
         }
     }
 
@@ -97,6 +100,10 @@ impl Files {
     }
 }
 
+fn is_missing(error: &ClientError) -> bool {
+    error.status() == Some(StatusCode::NOT_FOUND)
+}
+
 pub(crate) fn no_file(id: &str) -> ClientError {
     ClientError::NotFound(format!("there is no file {id}"))
 }
@@ -136,18 +143,27 @@ impl Transfer {
         dry_run: bool,
         report: &mut Report,
     ) {
-        let deleting = stream::iter(entries).map(|entry| async move {
-            let id = entry.id.clone();
-            let deletion = match folder.filter(|folder| id.starts_with(folder)) {
-                Some(folder) => self.api.delete_with_folder(&id, folder),
-                None => self.api.delete_file(&id),
-            };
-            if !dry_run && let Err(error) = deletion.optional().await {
-                return (entry, Err(error));
-            }
-            (entry, Ok(Outcome::Deleted))
+        if dry_run {
+            report.record(
+                entries
+                    .into_iter()
+                    .map(|entry| (entry, Ok(Outcome::Deleted)))
+                    .collect(),
+            );
+            return;
+        }
+        let deletion = |entry: &Entry| FileChange {
+            folder: folder
+                .filter(|folder| entry.id.starts_with(folder))
+                .map(str::to_owned),
+            ..FileChange::new(FileAction::Delete, &entry.id)
+        };
+        let results = change_files(&self.api, entries.iter().map(deletion).collect(), ANY_NAME).await;
+        let results = results.into_iter().map(|result| match result {
+            Err(error) if is_missing(&error) => Ok(Outcome::Deleted),
+            result => result,
         });
-        report.record(deleting.buffer_unordered(REQUESTS).collect().await);
+        report.record(entries.into_iter().zip(results).collect());
     }
 }
 

@@ -1,11 +1,13 @@
 //! Returns a file or a folder to an earlier moment.
 
-use futures::{StreamExt as _, stream};
 use zephyrfs_api_client::api::FileVersion;
 use zephyrfs_api_client::{ClientError, Moment, StatusCode};
-use zephyrfs_proto::coordinator::{ComposeFileRequest, FileRecord, FileSource};
+use zephyrfs_proto::coordinator::FileRecord;
+use zephyrfs_proto::rest::{FileAction, FileChange};
 
-use super::folders::{Entry, REQUESTS, prefix_of};
+use super::batches::ANY_NAME;
+use super::dry_run::Planned;
+use super::folders::{Entry, prefix_of};
 use super::listing::{Snapshot, Version, Versions, When};
 use super::restore::RestoreOptions;
 use super::rules::names::Taken;
@@ -16,16 +18,27 @@ use crate::transfer::Transfer;
 const EXPIRED: &str =
     "its version of that moment has expired; `coordinator file list --deleted` shows the later ones";
 
-/// Returns the request that makes a version current again.
-pub(crate) fn restoration(id: &str, version: &str) -> ComposeFileRequest {
-    ComposeFileRequest {
-        file_id: id.to_owned(),
-        sources: vec![FileSource {
-            file_id: id.to_owned(),
-            version: version.to_owned(),
-            ..FileSource::default()
-        }],
-        ..ComposeFileRequest::default()
+/// Returns the change that makes a version current again. It is a copy, which also works for a version that was restored before.
+fn restoration(id: &str, version: &Version, current: Option<&Version>) -> Planned {
+    let replaces = match current {
+        None => Some(String::new()),
+        // A file without a hash cannot be named in a condition.
+        Some(current) if current.hash.is_empty() => None,
+        Some(current) => Some(current.hash.clone()),
+    };
+    Planned {
+        change: FileChange {
+            source_id: id.to_owned(),
+            version: version.token.clone(),
+            replaces,
+            ..FileChange::new(FileAction::Copy, id)
+        },
+        size: version.size,
+        expected: match current {
+            Some(current) if current.has_content_of(version) => Outcome::Updated,
+            Some(_) => Outcome::Replaced,
+            None => Outcome::New,
+        },
     }
 }
 
@@ -240,37 +253,15 @@ impl Transfer {
             mut waiting,
             mut report,
         } = plan;
-        let restore = |(id, version): (String, Version)| async move {
-            let current = now.get(&id);
-            let replaces = match current {
-                None => Some(String::new()),
-                // A file without a hash cannot be named in a condition.
-                Some(current) if current.hash.is_empty() => None,
-                Some(current) => Some(current.hash.clone()),
-            };
-            let request = ComposeFileRequest {
-                replaces,
-                ..restoration(&id, &version.token)
-            };
-            let result = if dry_run {
-                let expected = match current {
-                    Some(current) if current.has_content_of(&version) => Outcome::Updated,
-                    Some(_) => Outcome::Replaced,
-                    None => Outcome::New,
-                };
-                self.rehearse(request, version.size, expected).await
-            } else {
-                self.compose(&request).await
-            };
-            (id, version, result)
+        let restore_all = |files: Vec<(String, Version)>| async move {
+            let planned = files
+                .iter()
+                .map(|(id, version)| restoration(id, version, now.get(id)));
+            // The plan has compared the names, also with each other.
+            let results = self.change(planned.collect(), ANY_NAME, dry_run).await;
+            files.into_iter().zip(results)
         };
-        let restore_all = |files: Vec<_>| {
-            stream::iter(files)
-                .map(restore)
-                .buffer_unordered(REQUESTS)
-                .collect::<Vec<_>>()
-        };
-        for (id, version, result) in restore_all(restores).await {
+        for ((id, version), result) in restore_all(restores).await {
             match result {
                 Err(error) if error.status() == Some(StatusCode::INSUFFICIENT_STORAGE) => {
                     waiting.push((id, version))
@@ -290,14 +281,22 @@ impl Transfer {
             return report;
         }
         if dry_run && !waiting.is_empty() {
-            for Entry { id, .. } in &deletions {
-                if let Err(error) = self.rehearse_write(id, 0, false).await {
-                    report.failures.push((id.clone(), error));
-                }
+            let deletion = |entry: &Entry| Planned {
+                change: FileChange::new(FileAction::Delete, &entry.id),
+                size: 0,
+                expected: Outcome::Deleted,
+            };
+            let results = self
+                .change(deletions.iter().map(deletion).collect(), ANY_NAME, true)
+                .await;
+            for (entry, result) in deletions.iter().zip(results) {
+                report
+                    .failures
+                    .extend(result.err().map(|error| (entry.id.clone(), error)));
             }
         }
         self.delete_all(deletions, dry_run, &mut report).await;
-        for (id, version, result) in restore_all(waiting).await {
+        for ((id, version), result) in restore_all(waiting).await {
             report.record(vec![(version.entry(id), result)]);
         }
         report

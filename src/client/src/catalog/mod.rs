@@ -1,5 +1,6 @@
 //! Stored folders and their history: lists, copies, moves, deletions and restores. They transfer no content.
 
+pub(crate) mod batches;
 pub(crate) mod copy;
 mod dry_run;
 pub(crate) mod folders;

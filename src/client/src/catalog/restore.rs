@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::TryStreamExt as _;
 use zephyrfs_api_client::{ClientError, Moment, StatusCode};
-use zephyrfs_proto::coordinator::RestoreFileRequest;
+use zephyrfs_proto::rest::{FileAction, FileChange};
 
-use super::folders::{Entry, REQUESTS, prefix_of};
-use super::history::restoration;
+use super::batches::ANY_NAME;
+use super::dry_run::Planned;
+use super::folders::{Entry, prefix_of};
 use super::rules::names::Taken;
 use crate::content::attributes::Kind;
 use crate::report::{Outcome, Report};
@@ -133,21 +134,28 @@ impl Files {
                 },
             }
         }
-        let restore = |(DeletedVersion { token, entry, .. }, expected): (DeletedVersion, Outcome)| async move {
-            let outcome = if options.dry_run {
-                transfer
-                    .rehearse(restoration(&entry.id, &token), entry.size, expected)
-                    .await
-            } else {
-                transfer
-                    .restore(&entry.id, token, is_single || options.overwrite)
-                    .await
-            };
-            (entry, outcome)
+        let may_replace = is_single || options.overwrite;
+        let plan = |(version, expected): &(DeletedVersion, Outcome)| Planned {
+            change: FileChange {
+                version: version.token.clone(),
+                replaces: (!may_replace).then(String::new),
+                ..FileChange::new(FileAction::Restore, &version.entry.id)
+            },
+            size: version.entry.size,
+            expected: *expected,
         };
+        // The names were compared above, also with each other.
+        let restored = transfer
+            .change(due.iter().map(plan).collect(), ANY_NAME, options.dry_run)
+            .await;
+        for ((version, _), result) in due.into_iter().zip(restored) {
+            let result = match result {
+                Err(error) if error.status() == Some(StatusCode::PRECONDITION_FAILED) => Ok(Outcome::Skipped),
+                result => result,
+            };
+            results.push((version.entry, result));
+        }
         report.record(results);
-        let restoring = stream::iter(due).map(restore).buffer_unordered(REQUESTS);
-        report.record(restoring.collect().await);
         Ok(report.sorted())
     }
 }
@@ -292,17 +300,5 @@ impl Transfer {
         versions.sort_by(|one, other| one.token.cmp(&other.token));
         versions.reverse();
         Ok(versions)
-    }
-
-    async fn restore(&self, id: &str, version: String, may_replace: bool) -> Result<Outcome, ClientError> {
-        let request = RestoreFileRequest {
-            file_id: id.to_owned(),
-            version,
-            replaces: if may_replace { None } else { Some(String::new()) },
-        };
-        match self.api.restore_file(&request).await {
-            Err(error) if error.status() == Some(StatusCode::PRECONDITION_FAILED) => Ok(Outcome::Skipped),
-            response => Ok(Outcome::named(&response?.outcome)),
-        }
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod shortcuts;
 pub(crate) mod speeds;
 pub(crate) mod suspects;
 pub(crate) mod tickets;
+pub(crate) mod upcoming;
 pub(crate) mod visitors;
 pub(crate) mod window;
 
@@ -23,6 +24,7 @@ use growth::Growth;
 use node_list::NodeList;
 use suspects::Suspects;
 use tickets::{KeptTickets, TicketQueue};
+use upcoming::UpcomingReads;
 use visitors::Visitor;
 use window::Window;
 
@@ -40,6 +42,7 @@ pub(crate) struct Transfer {
     pub(crate) suspects: Suspects,
     pub(crate) ticket_queue: TicketQueue,
     pub(crate) kept_tickets: KeptTickets,
+    pub(crate) upcoming: UpcomingReads,
     pub(crate) growth: Growth,
 }
 
@@ -60,6 +63,7 @@ impl Transfer {
             suspects: Suspects::within(common_suspects),
             ticket_queue: TicketQueue::default(),
             kept_tickets: KeptTickets::default(),
+            upcoming: UpcomingReads::default(),
             growth: Growth::default(),
         }
     }

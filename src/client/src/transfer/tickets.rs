@@ -14,10 +14,10 @@ use zephyrfs_tls::ChunkOperation;
 use super::Transfer;
 
 /// Tickets in one request at most.
-const MAX_TICKETS: usize = 1_000;
+pub(super) const MAX_TICKETS: usize = 1_000;
 
 /// Time for which the tickets of another response are used. They last much longer, but the addresses in them may not.
-const MAX_KEPT: Duration = Duration::from_secs(10);
+pub(super) const MAX_KEPT: Duration = Duration::from_secs(10);
 
 /// Tickets that have come with a begin or a lookup. Each serves once, so a retry gets new addresses and a new permission.
 #[derive(Default)]
@@ -142,6 +142,8 @@ impl Transfer {
             Vec::new()
         } else if let Some(kept) = self.kept_tickets.take(operation, &places, &self.files.nodes) {
             kept?
+        } else if let Some(upcoming) = Box::pin(self.upcoming_tickets(&places)).await {
+            upcoming
         } else if self.is_public() {
             self.public_tickets(&places).await?
         } else {
@@ -197,7 +199,7 @@ impl Transfer {
         }
     }
 
-    async fn issue(
+    pub(super) async fn issue(
         &self,
         operation: ChunkOperation,
         chunks: Vec<ChunkOnNode>,

@@ -1,5 +1,6 @@
 //! Files as both APIs see them.
 
+mod batches;
 mod budgets;
 mod conditions;
 mod description;
@@ -21,15 +22,16 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, Uri};
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC};
 use tokio::sync::OwnedSemaphorePermit;
 use zephyrfs_client::api::FolderQuery;
-use zephyrfs_client::proxy::{Caller, Clash, Condition, NameRules, has_other_forms};
+use zephyrfs_client::proxy::{Caller, Condition, has_other_forms};
 use zephyrfs_client::{Api, ClientError};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSummary};
 
-use crate::failure::{Code, Failure, Result};
+use crate::failure::{Code, Result};
 use crate::gateway::Gateway;
+pub(crate) use batches::Deletion;
 pub(crate) use budgets::Budgets;
 pub(crate) use conditions::Conditions;
 pub(crate) use description::{CONTENT_HEADERS, check_size, content_type_of, describe, set};
@@ -64,13 +66,6 @@ pub(crate) fn query_of(uri: &Uri) -> HashMap<String, String> {
     form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
         .into_owned()
         .collect()
-}
-
-pub(crate) fn check_spelling(id: &str, rules: NameRules) -> Result<()> {
-    if !rules.permits_spelling(id) {
-        return Code::InvalidArgument.fail("the names in a path must not be empty, `.` or `..`");
-    }
-    Ok(())
 }
 
 /// The files, with the rights of one caller.
@@ -147,34 +142,6 @@ impl CallerFiles {
         Ok((stored != id).then_some(stored))
     }
 
-    /// Returns the stored spelling of an id, if the rules of an interface do not permit another one.
-    pub(crate) async fn find_look_alike(&self, id: &str, rules: NameRules) -> Result<Option<String>> {
-        if !has_other_forms(id) {
-            return Ok(None);
-        }
-        self.look_up(Box::pin(rules.find_look_alike(&self.api(), id)))
-            .await
-    }
-
-    /// Refuses an id that would add a name which looks like a stored one.
-    pub(crate) async fn refuse_look_alike(&self, id: &str, rules: NameRules) -> Result<()> {
-        let Some(stored) = self.find_look_alike(id, rules).await? else {
-            return Ok(());
-        };
-        Code::OperationAborted.fail(format!(
-            "a stored name looks the same, but its accents are encoded differently, as macOS does; use the id {}",
-            utf8_percent_encode(&stored, PATH)
-        ))
-    }
-
-    /// Returns the stored entry that would make one name both a file and a folder.
-    pub(crate) async fn find_clash(&self, id: &str, rules: NameRules) -> Result<Option<Clash>> {
-        if !rules.may_clash(id) {
-            return Ok(None);
-        }
-        self.look_up(Box::pin(rules.find_clash(&self.api(), id))).await
-    }
-
     /// Like [`Self::write_condition`], without a lookup if the coordinator can decide alone. It knows no ETags.
     pub(crate) async fn put_condition(&self, id: &str, conditions: &Conditions) -> Result<Condition> {
         if conditions.forbids_file() {
@@ -196,33 +163,5 @@ impl CallerFiles {
         };
         conditions.check_write(&self.digests_of(&file).etag, file.written_at)?;
         Ok(Condition::Hash(file.file_hash))
-    }
-
-    pub(crate) async fn delete(&self, id: &str, conditions: &Conditions) -> Result<()> {
-        self.delete_with(id, None, conditions).await
-    }
-
-    /// Deletes a file. With `folder`, the caller is deleting that whole folder.
-    pub(crate) async fn delete_with(
-        &self,
-        id: &str,
-        folder: Option<&str>,
-        conditions: &Conditions,
-    ) -> Result<()> {
-        let api = self.api();
-        let deletion = match self.write_condition(id, conditions).await? {
-            Condition::Any => match folder {
-                Some(folder) => api.delete_with_folder(id, folder),
-                None => api.delete_file(id),
-            },
-            Condition::Hash(hash) if !hash.is_empty() => {
-                api.delete_file_with_hash(id, &hash).map_err(Failure::internal)?
-            }
-            Condition::Absent | Condition::Hash(_) => {
-                return Code::NoSuchKey.fail(format!("there is no file {id} with a hash to compare"));
-            }
-        };
-        deletion.await?;
-        Ok(())
     }
 }

@@ -19,7 +19,7 @@ use super::{CALLS, CallerFiles, DIGESTS, Digests, Incoming, Object, Revision, Wr
 use crate::failure::{Code, Failure, Result, found};
 
 /// The coordinator puts the first text before the name of a part, and the gateway the second one before the id of a session.
-const PART: &str = "part-";
+pub(crate) const PART: &str = "part-";
 const SESSION: &str = "s3-";
 
 pub(crate) const ID_DIGITS: usize = 32;
@@ -59,7 +59,7 @@ pub(crate) fn joined_etag<'e>(etags: impl ExactSizeIterator<Item = &'e str>) -> 
 }
 
 /// Passes the uploads below a prefix to `visit`, by file, until it returns false.
-pub(crate) async fn visit_uploads(
+async fn visit_uploads(
     files: &CallerFiles,
     prefix: &str,
     mut visit: impl FnMut(&str, FileSummary) -> bool,

@@ -116,9 +116,14 @@ impl CallerFiles {
         &self,
         lookup: impl IntoFuture<Output = Result<GetFileInfoResponse, ClientError>>,
     ) -> Result<Arc<Object>> {
-        let Some(mut record) = self.look_up(lookup).await?.file_info else {
+        let Some(record) = self.look_up(lookup).await?.file_info else {
             return Code::InternalError.fail("the coordinator sent no file");
         };
+        self.object_of(record)
+    }
+
+    /// Checks that a file can be read.
+    pub(crate) fn object_of(&self, mut record: FileRecord) -> Result<Arc<Object>> {
         if record
             .attributes
             .as_ref()

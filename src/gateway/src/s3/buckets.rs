@@ -141,7 +141,7 @@ impl Call {
         }
         // They would delete the objects of the next bucket with this name.
         self.remove_expiry().await?;
-        found(self.files.delete(&self.id(), &Conditions::default()).await)?;
+        found(self.files.delete(self.id(), None, Conditions::default()).await)?;
         Ok(StatusCode::NO_CONTENT.into_response())
     }
 
@@ -170,16 +170,11 @@ impl Call {
         let (folders, last) = self.entries(&query, limit, is_bucket).await?;
         let mut buckets = Xml::default();
         for folder in folders {
-            let created_at = self
-                .files
-                .first_file(&folder.id, "")
-                .await?
-                .map_or(0, |file| file.created_at);
             buckets = buckets.group(
                 "Bucket",
                 Xml::default()
                     .text("Name", folder.id.trim_end_matches('/'))
-                    .time("CreationDate", created_at),
+                    .time("CreationDate", folder.created_at),
             );
         }
         let xml = Xml::default()

@@ -20,6 +20,8 @@ pub(super) const MAX_PAGE: usize = 1_000;
 pub(super) struct ListEntry {
     pub(super) id: String,
     pub(super) file: Option<FileSummary>,
+    /// For a folder, that of its first entry.
+    pub(super) created_at: i64,
 }
 
 impl Call {
@@ -62,10 +64,12 @@ impl Call {
                 .filter_map(|item| item.file)
                 .map(|file| ListEntry {
                     id: file.file_id.clone(),
+                    created_at: file.created_at,
                     file: Some(file),
                 });
             let folders = page.folders.into_iter().map(|folder| ListEntry {
                 id: folder.prefix,
+                created_at: folder.first_created_at,
                 file: None,
             });
             entries.extend(files.chain(folders).filter(&keep));

@@ -4,14 +4,14 @@ use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use zephyrfs_client::proxy::MAX_BODY_FILE;
-use zephyrfs_proto::coordinator::FileSummary;
+use zephyrfs_proto::coordinator::UploadSummary;
 
 use super::call::{Call, id_of, key_of};
 use super::copy::COPY_SOURCE;
 use super::objects::headers_of;
 use super::xml::Xml;
 use crate::failure::{Code, Result};
-use crate::files::multipart::{MAX_PARTS, MultipartUpload, session_id, visit_uploads};
+use crate::files::multipart::{MAX_PARTS, MultipartUpload, PART, session_id};
 use crate::files::{Algorithm, Incoming, Object, ranges, set};
 
 /// Names in the metadata of a session.
@@ -185,16 +185,13 @@ impl Call {
         let id_marker = self.parameter("upload-id-marker").unwrap_or_default();
         let limit = self.page_size("max-uploads")?;
         let after = id_of(&self.bucket, key_marker);
-        let mut entries = Vec::new();
-        let keep = |name: &str, file: FileSummary| {
-            let Some(id) = session_id(name) else {
-                return true;
-            };
-            let key = key_of(&file.file_id);
-            let entry = match key
+        let entry_of = |upload: &UploadSummary| {
+            let key = key_of(&upload.file.as_ref()?.file_id);
+            let folder = key
                 .strip_prefix(prefix)
-                .and_then(|rest| rest.split_once(delimiter))
-            {
+                .and_then(|rest| rest.split_once(delimiter));
+            let id = session_id(upload.upload_id.strip_prefix(PART)?)?;
+            Some(match folder {
                 Some((folder, _)) if !delimiter.is_empty() => ListedUpload {
                     key: format!("{prefix}{folder}{delimiter}"),
                     id: None,
@@ -203,15 +200,35 @@ impl Call {
                     key,
                     id: Some(id.to_owned()),
                 },
-            };
-            let is_later = id_of(&self.bucket, &entry.key) > after
-                || entry.key == key_marker && !id_marker.is_empty() && entry.id.as_deref() > Some(id_marker);
-            if is_later && entries.last() != Some(&entry) {
-                entries.push(entry);
-            }
-            entries.len() <= limit
+            })
         };
-        visit_uploads(&self.files, &id_of(&self.bucket, prefix), keep).await?;
+        let is_later = |entry: &ListedUpload| {
+            id_of(&self.bucket, &entry.key) > after
+                || entry.key == key_marker && !id_marker.is_empty() && entry.id.as_deref() > Some(id_marker)
+        };
+        let api = self.files.api();
+        let below = id_of(&self.bucket, prefix);
+        let mut pages = api.multipart_uploads(&below, &after);
+        let mut entries = Vec::new();
+        while entries.len() <= limit
+            && let Some(page) = self.files.look_up(pages.next_page()).await?
+        {
+            for entry in page.items.iter().filter_map(entry_of).filter(is_later) {
+                if entries.last() != Some(&entry) {
+                    entries.push(entry);
+                }
+            }
+            // The further uploads of a common prefix add nothing.
+            if pages.token().is_some()
+                && let Some(last) = page.items.last()
+                && let Some(ListedUpload { key, id: None }) = entry_of(last)
+            {
+                let end = format!("{}{}", id_of(&self.bucket, &key), char::MAX);
+                if last.file.as_ref().is_some_and(|file| file.file_id < end) {
+                    pages = api.multipart_uploads(&below, &end);
+                }
+            }
+        }
         let mut xml = Xml::default()
             .text("Bucket", &self.bucket)
             .text("Prefix", self.encoded(prefix))

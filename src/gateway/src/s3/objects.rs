@@ -8,7 +8,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use futures::{StreamExt as _, stream};
 use serde::Deserialize;
 use zephyrfs_client::proxy::{Condition, Ending};
 use zephyrfs_proto::coordinator::WriteRules;
@@ -22,7 +21,7 @@ use super::with_encryption;
 use super::xml::Xml;
 use crate::failure::{Code, Result, found};
 use crate::files::{
-    CALLS, CONTENT_HEADERS, Conditions, Digests, Incoming, Object, Revision, WriteTarget, check_size,
+    self, CONTENT_HEADERS, Conditions, Digests, Incoming, Object, Revision, WriteTarget, check_size,
     describe, set,
 };
 
@@ -142,7 +141,7 @@ impl Call {
 
     pub(super) async fn delete_object(&self) -> Result<Response> {
         let conditions = Conditions::of(&self.request.headers, "");
-        let deleted = found(self.files.delete(&self.id(), &conditions).await)?;
+        let deleted = found(self.files.delete(self.id(), None, conditions).await)?;
         if deleted.is_none() {
             self.require_bucket(&self.bucket).await?;
         } else {
@@ -159,30 +158,26 @@ impl Call {
             .filter(|listed| listed.object.len() <= MAX_PAGE);
         let Deletions { object, quiet } =
             listed.ok_or_else(|| Code::MalformedXML.with("name 1 to 1,000 objects"))?;
-        let delete = |deletion: Deletion| async move {
-            let Deletion {
-                key,
-                version_id,
-                e_tag,
-            } = deletion;
-            let result = match version_id.as_deref() {
-                _ if key.is_empty() => Code::InvalidArgument.fail("the key is empty"),
-                None | Some("" | "null") => {
-                    let id = id_of(&self.bucket, &key);
-                    found(self.files.delete(&id, &Conditions::matching(e_tag)).await)
-                }
-                Some(_) => Code::NotImplemented.fail("buckets have no versions"),
-            };
-            let object = Xml::default().text("Key", key).optional("VersionId", version_id);
-            (object, result)
+        let deletion = |listed: &Deletion| match listed.version_id.as_deref() {
+            _ if listed.key.is_empty() => Code::InvalidArgument.fail("the key is empty"),
+            None | Some("" | "null") => Ok(files::Deletion {
+                id: id_of(&self.bucket, &listed.key),
+                folder: None,
+                conditions: Conditions::matching(listed.e_tag.clone()),
+            }),
+            Some(_) => Code::NotImplemented.fail("buckets have no versions"),
         };
-        let mut results = stream::iter(object).map(delete).buffered(CALLS).boxed();
+        let results = self
+            .files
+            .delete_all(object.iter().map(deletion).collect())
+            .await?;
         let mut xml = Xml::default();
-        while let Some((object, result)) = results.next().await {
-            xml = match result {
+        for (Deletion { key, version_id, .. }, result) in object.into_iter().zip(results) {
+            let object = Xml::default().text("Key", key).optional("VersionId", version_id);
+            xml = match found(result) {
                 Ok(_) if quiet => xml,
                 Ok(_) => xml.group("Deleted", object),
-                // Each of the others would wait just as long.
+                // The client should repeat the whole request.
                 Err(failure) if failure.code == Code::ServiceUnavailable => return Err(failure),
                 Err(failure) => xml.group(
                     "Error",

@@ -5,23 +5,23 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
+use axum::http::Method;
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use axum::routing::{get, post};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zephyrfs_client::api::{FileList, WhyKind};
-use zephyrfs_client::proxy::{Condition, MoveRules, NameRules, Placement, PolicyComparison};
-use zephyrfs_proto::coordinator::{ComposeFileRequest, FilePolicy, FileSource, RestoreFileRequest};
+use zephyrfs_client::proxy::PolicyComparison;
+use zephyrfs_proto::coordinator::FilePolicy;
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
 use super::routes::RouteTable;
 use super::visitor::{own_files, token_of};
 use crate::failure::{Code, Failure, Result};
-use crate::files::{CallerFiles, Expected, Incoming, check_spelling, query_of, stream_of, text};
+use crate::files::{CallerFiles, Expected, Incoming, query_of, stream_of, text};
 use crate::gateway::Gateway;
 
 const MAX_BODY: usize = 32 << 10;
@@ -68,21 +68,6 @@ pub(super) fn routes() -> RouteTable {
     let explanation = Route::new(Method::GET, "/api/why").with(Place::Query, &["id"]);
     let comparison = Route::new(Method::GET, "/api/policy-changes").with(Place::Query, &["id", "to"]);
     let mut routes = RouteTable::default()
-        .add(
-            call(
-                "/api/move",
-                &["id", "to", "replace", "allow_weaker_policy", "renames_folder"],
-            ),
-            post(rename),
-        )
-        .add(
-            call(
-                "/api/copy",
-                &["id", "version", "to", "replace", "allow_weaker_policy"],
-            ),
-            post(copy),
-        )
-        .add(call("/api/restore", &["id", "version"]), post(restore))
         .add(Route::new(Method::GET, "/api/account"), get(account))
         // Any parameter may be meant to limit the access that it grants.
         .add(call("/api/access-key", &[]).with_strict_query(), post(access_key))
@@ -200,6 +185,15 @@ pub(super) async fn receive_with<T: DeserializeOwned>(
     request: &Parts,
     body: Body,
 ) -> Result<T> {
+    receive_up_to(MAX_BODY, files, request, body).await
+}
+
+pub(super) async fn receive_up_to<T: DeserializeOwned>(
+    max_bytes: usize,
+    files: &CallerFiles,
+    request: &Parts,
+    body: Body,
+) -> Result<T> {
     // Other sites can send forms without permission, but not this type.
     if !text(&request.headers, "content-type").is_some_and(|kind| kind.starts_with("application/json")) {
         return Code::InvalidArgument.fail("expected the header `Content-Type: application/json`");
@@ -208,140 +202,7 @@ pub(super) async fn receive_with<T: DeserializeOwned>(
     files.look_up(files.api().upload_limits(None)).await?;
     let parse = |text: &str| serde_json::from_str(text).or_else(|error| Code::InvalidArgument.fail(error));
     let incoming = Incoming::new(stream_of(body), Expected::default());
-    incoming.parse(MAX_BODY, &files.gateway.budgets, parse).await
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Move {
-    id: String,
-    to: String,
-    #[serde(default)]
-    replace: bool,
-    #[serde(default)]
-    allow_weaker_policy: bool,
-    #[serde(default)]
-    renames_folder: Option<String>,
-}
-
-async fn rename(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<StatusCode> {
-    let (
-        files,
-        Move {
-            id,
-            to,
-            replace,
-            allow_weaker_policy,
-            renames_folder,
-        },
-    ) = receive(&gateway, &request, body).await?;
-    if id.ends_with('/') != to.ends_with('/') {
-        return Code::InvalidArgument.fail("only the id of a folder ends with a slash");
-    }
-    check_spelling(&to, NameRules::BROWSER)?;
-    // A move to its own look-alike corrects the spelling of a name.
-    if files
-        .find_look_alike(&to, NameRules::BROWSER)
-        .await?
-        .is_some_and(|stored| stored != id)
-    {
-        files.refuse_look_alike(&to, NameRules::BROWSER).await?;
-    }
-    // A file may move into a new folder that takes its name.
-    if let Some(clash) = files.find_clash(&to, NameRules::BROWSER).await?
-        && (clash.stored() != id || id.ends_with('/'))
-    {
-        return Err(clash.into());
-    }
-    let is_folder = to.ends_with('/');
-    // The size of a file that is replaced does not matter.
-    let replaced = if is_folder {
-        files.summary(&to).await?
-    } else {
-        None
-    };
-    let replaced_size = replaced.map_or(0, |entry| entry.file_size.unsigned_abs());
-    let placement = Placement {
-        source: &id,
-        target: &to,
-        moves: true,
-        allows_weaker_policy: allow_weaker_policy,
-        renames_folder: renames_folder.as_deref(),
-        may_replace: replace && !is_folder || MoveRules::BROWSER.may_replace(is_folder, replaced_size),
-    };
-    match placement.carry_out(&files.api()).await? {
-        Some(_) => Ok(StatusCode::NO_CONTENT),
-        None => Code::PreconditionFailed.fail(format!("{to} exists; choose another name")),
-    }
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Duplicate {
-    id: String,
-    #[serde(default)]
-    version: String,
-    to: String,
-    #[serde(default)]
-    replace: bool,
-    #[serde(default)]
-    allow_weaker_policy: bool,
-}
-
-/// Copies a file or one of its versions. Unlike a restore, this also works for a version that was restored before.
-async fn copy(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<StatusCode> {
-    let (files, copy): (_, Duplicate) = receive(&gateway, &request, body).await?;
-    if copy.id.ends_with('/') != copy.to.ends_with('/') {
-        return Code::InvalidArgument.fail("only the id of a folder ends with a slash");
-    }
-    // The old id may have a spelling that only other interfaces permit.
-    if copy.to != copy.id {
-        check_spelling(&copy.to, NameRules::BROWSER)?;
-        files.refuse_look_alike(&copy.to, NameRules::BROWSER).await?;
-    }
-    if let Some(clash) = files.find_clash(&copy.to, NameRules::BROWSER).await? {
-        return Err(clash.into());
-    }
-    let condition = if copy.replace {
-        Condition::Any
-    } else {
-        Condition::Absent
-    };
-    let composition = ComposeFileRequest {
-        file_id: copy.to,
-        sources: vec![FileSource {
-            file_id: copy.id,
-            version: copy.version,
-            ..FileSource::default()
-        }],
-        replaces: condition.into_field(),
-        allow_weaker_policy: copy.allow_weaker_policy,
-        ..ComposeFileRequest::default()
-    };
-    files.compose(&composition).await?;
-    Ok(StatusCode::NO_CONTENT)
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Restore {
-    id: String,
-    version: String,
-}
-
-async fn restore(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<StatusCode> {
-    let (files, Restore { id, version }) = receive(&gateway, &request, body).await?;
-    // The id may have a spelling that only other interfaces permit.
-    if let Some(clash) = files.find_clash(&id, NameRules::BROWSER).await? {
-        return Err(clash.into());
-    }
-    let restoration = RestoreFileRequest {
-        file_id: id,
-        version,
-        replaces: None,
-    };
-    files.api().restore_file(&restoration).await?;
-    Ok(StatusCode::NO_CONTENT)
+    incoming.parse(max_bytes, &files.gateway.budgets, parse).await
 }
 
 /// A key has all rights of its token, so a field that is meant to limit them must not be ignored.

@@ -2,6 +2,7 @@
 
 mod api;
 mod archive;
+mod changes;
 mod entries;
 mod links;
 mod page;
@@ -70,6 +71,7 @@ fn routes() -> RouteTable {
     };
     [
         archive::add_routes,
+        changes::add_routes,
         entries::add_routes,
         links::add_routes,
         uploads::add_routes,
@@ -202,7 +204,7 @@ async fn delete_file(
     let files = Visitor::admit(&gateway, &request, &grant).await?.files;
     let folder = query_of(&request.uri).remove("with_folder");
     let conditions = Conditions::of(&request.headers, "");
-    files.delete_with(&id, folder.as_deref(), &conditions).await?;
+    files.delete(id, folder, conditions).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

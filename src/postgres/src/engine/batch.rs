@@ -6,11 +6,14 @@
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesOrdered;
 use tokio::sync::{Semaphore, mpsc};
 use zephyrfs_core::engine::{At, EngineError};
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Command, Context, Effects, Proposal, ReadSet};
+use zephyrfs_core::{Command, Context, Effects, Proposal, ReadSet, Response};
 
 use super::batch_decisions::{Decision, decide_all};
 use super::claims::{Claim, Claims};
@@ -22,8 +25,8 @@ use crate::load::{LoadMode, load, merge_read_sets};
 use crate::session::Session;
 use crate::write::{ProposalMutations, Write};
 
-/// Maximum number of commands in a batch.
-const MAX_COMMANDS: usize = 32;
+/// Maximum number of commands that a worker takes from the queue.
+pub(super) const MAX_COMMANDS: usize = 32;
 
 /// Maximum number of chunks that the commands of a batch name. This is enough for a few large files.
 const MAX_CHUNKS: usize = 512;
@@ -48,6 +51,8 @@ pub(super) fn can_batch(proposal: &Proposal) -> bool {
         Command::RegisterFile(_)
             | Command::UpdateChunkLocations(_)
             | Command::DeleteFile(_)
+            | Command::DeleteFileIf(_)
+            | Command::DeleteWithFolder(_)
             | Command::BeginUpload(_)
             | Command::PromoteFile(_)
             | Command::ComposeFile(_)
@@ -59,7 +64,9 @@ pub(super) fn can_batch(proposal: &Proposal) -> bool {
 /// Approximate number of chunks to load: those that the command names, or those of a deleted file.
 fn chunk_count(proposal: &Proposal) -> usize {
     match &proposal.command {
-        Command::DeleteFile(_) => MAX_CHUNKS_PER_FILE,
+        Command::DeleteFile(_) | Command::DeleteFileIf(_) | Command::DeleteWithFolder(_) => {
+            MAX_CHUNKS_PER_FILE
+        }
         // Commits come in numbers only if the files are small.
         Command::PromoteFile(_) | Command::ComposeFile(_) => MAX_CHUNKS / MAX_COMMANDS,
         Command::RecordInventory(report) => report.held.len() + report.missing.len() + report.removed.len(),
@@ -97,6 +104,28 @@ impl PostgresEngine {
                 drop(permit);
             });
         }
+    }
+
+    /// Executes the commands of one request as a batch of their own. The caller has limited their chunks.
+    pub(super) async fn propose_together(
+        &self,
+        proposals: &[Proposal],
+        within: Duration,
+    ) -> Vec<Result<At<Response>, EngineError>> {
+        let (own_queue, mut arrivals) = mpsc::channel(proposals.len().max(1));
+        let propose = |proposal: &Proposal| self.propose(proposal.clone(), within, Some(own_queue.clone()));
+        let proposing: FuturesOrdered<_> = proposals.iter().map(propose).collect();
+        drop(own_queue);
+        let executing = async {
+            let mut batch = Vec::new();
+            while let Some(queued) = arrivals.recv().await {
+                batch.push(queued);
+            }
+            self.execute_batch(batch, Claim::new(&Arc::default())).await;
+        };
+        // Each command reports a timeout by itself.
+        let (results, _in_time) = tokio::join!(proposing.collect(), tokio::time::timeout(within, executing));
+        results
     }
 
     async fn execute_batch(&self, mut batch: Vec<QueuedCommand>, mut claim: Claim) {

@@ -15,11 +15,12 @@ use zephyrfs_core::row::{ChunkRow, FileRow, NamedRow, TaskRow};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{EncodedRows, Proposal, ReadSet, Response, Totals, View};
 
+use super::batch::MAX_COMMANDS;
 use super::errors::not_applied;
 use super::node_chunks::chunks_on;
 use super::reads::{
-    all_nodes, chunks_after, due, dump_all, files_after, last_sequence, nodes_by_id, releases_after,
-    requests_after, storage, tasks_after, tokens_after,
+    all_nodes, chunks_after, due, dump_all, file_rows, files_after, first_files, last_sequence, nodes_by_id,
+    releases_after, requests_after, storage, tasks_after, tokens_after,
 };
 use super::service_state::PollResult;
 use super::start::PostgresEngine;
@@ -73,7 +74,45 @@ impl PostgresEngine {
 #[async_trait]
 impl Engine for PostgresEngine {
     async fn execute(&self, proposal: Proposal, within: Duration) -> Result<At<Response>, EngineError> {
-        self.propose(proposal, within).await
+        self.propose(proposal, within, None).await
+    }
+
+    async fn execute_together(
+        &self,
+        proposals: &[Proposal],
+        within: Duration,
+    ) -> Option<Vec<Result<At<Response>, EngineError>>> {
+        // A few commands rather share a transaction with those of other requests.
+        if proposals.len() <= MAX_COMMANDS {
+            return None;
+        }
+        Some(self.propose_together(proposals, within).await)
+    }
+
+    async fn file_rows(
+        &self,
+        files: &[FileId],
+        max_chunks: usize,
+        freshness: Freshness,
+    ) -> Result<At<Vec<Option<FileRow>>>, EngineError> {
+        self.wait_for(freshness).await;
+        let index = self.index();
+        let query = async |connection: &mut Session| file_rows(connection, files, max_chunks).await;
+        let value = self.read("files", query).await?;
+        Ok(At { index, value })
+    }
+
+    async fn first_files(
+        &self,
+        prefix: &str,
+        delimiter: &str,
+        after: Option<FileId>,
+        limit: usize,
+    ) -> Result<Option<Page<FileId, FileRow>>, EngineError> {
+        let after = after.as_ref().map_or("", FileId::as_str);
+        let query =
+            async |connection: &mut Session| first_files(connection, prefix, delimiter, after, limit).await;
+        Ok(Some(self.read("files", query).await?))
     }
 
     async fn view(&self, reads: ReadSet, freshness: Freshness) -> Result<At<View>, EngineError> {

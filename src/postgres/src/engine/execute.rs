@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rand::RngExt as _;
 use sqlx::{query, query_scalar};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use zephyrfs_core::engine::{At, EngineError};
 use zephyrfs_core::event::ChangeKind;
 use zephyrfs_core::id::RequestId;
@@ -55,10 +55,12 @@ enum ProposalEvent {
 }
 
 impl PostgresEngine {
+    /// The first attempt goes to `own_queue` instead of the common one.
     pub(super) async fn propose(
         &self,
         proposal: Proposal,
         within: Duration,
+        own_queue: Option<mpsc::Sender<QueuedCommand>>,
     ) -> Result<At<Response>, EngineError> {
         self.check_supported(&proposal)?;
         if let Some(reason) = self.writes.refusal() {
@@ -69,8 +71,10 @@ impl PostgresEngine {
         let cancellation = Arc::new(Cancellation::default());
         let executing = async {
             if can_batch(&proposal) {
-                self.execute_batched(proposal, &cancellation).await
+                self.execute_batched(proposal, &cancellation, own_queue).await
             } else {
+                // Its batch begins when all senders are gone.
+                drop(own_queue);
                 self.retry_until_done(&proposal, &cancellation, Attempts::default())
                     .await
             }
@@ -94,6 +98,7 @@ impl PostgresEngine {
         &self,
         proposal: Proposal,
         cancellation: &Arc<Cancellation>,
+        mut own_queue: Option<mpsc::Sender<QueuedCommand>>,
     ) -> Result<At<Response>, EngineError> {
         let mut rows = None;
         loop {
@@ -109,7 +114,11 @@ impl PostgresEngine {
                 reply,
                 progress,
             };
-            self.queue.send(command).await.map_err(|_| shutting_down())?;
+            let queued = match own_queue.take() {
+                Some(queue) => queue.send(command).await,
+                None => self.queue.send(command).await,
+            };
+            queued.map_err(|_| shutting_down())?;
             // A worker that was stopped sends no result.
             let no_result = |_| {
                 if cancellation.cancel() {

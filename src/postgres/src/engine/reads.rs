@@ -153,6 +153,63 @@ pub(super) async fn files_after(
     page(&rows.fetch_all(connection).await?, limit, files::read)
 }
 
+/// See [`Engine::file_rows`](zephyrfs_core::engine::Engine::file_rows).
+pub(super) async fn file_rows(
+    connection: &mut Session,
+    ids: &[FileId],
+    max_chunks: usize,
+) -> Result<Vec<Option<FileRow>>, StoreError> {
+    // No stored id is empty or contains NUL, which the server would refuse.
+    let names = ids.iter().map(FileId::as_str);
+    let names: Vec<&str> = names.map(|id| if id.contains('\0') { "" } else { id }).collect();
+    let sql = format!(
+        "SELECT {} FROM (SELECT found.*, place, sum(cardinality(chunk_ids)) \
+           OVER (ORDER BY place ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING) AS earlier_chunks \
+           FROM unnest($1::text[]) WITH ORDINALITY AS wanted(id, place) \
+           LEFT JOIN LATERAL (SELECT * FROM files WHERE file_id = wanted.id LIMIT 1) AS found ON true) AS counted \
+         WHERE earlier_chunks IS NULL OR earlier_chunks < $2 ORDER BY place",
+        files::COLUMNS
+    );
+    let rows = query(AssertSqlSafe(sql))
+        .bind(names)
+        .bind(to_bigint(max_chunks as u64));
+    let read = |row: &PgRow| match row.try_get::<Option<&str>, _>("file_id")? {
+        Some(_) => Ok(Some(files::read(row)?.1)),
+        None => Ok(None),
+    };
+    rows.fetch_all(connection).await?.iter().map(read).collect()
+}
+
+/// Like [`files_after`], but jumps over the rest of a subfolder after its first file.
+pub(super) async fn first_files(
+    connection: &mut Session,
+    prefix: &str,
+    delimiter: &str,
+    after: &str,
+    limit: usize,
+) -> Result<Page<FileId, FileRow>, StoreError> {
+    let delimiter_at = "strpos(substr(id, length($3) + 1), $4)";
+    let sql = format!(
+        "WITH RECURSIVE firsts(id, place) AS ( \
+           SELECT (SELECT file_id FROM files WHERE file_id > $1 AND file_id >= $3 ORDER BY file_id LIMIT 1), 1::bigint \
+           UNION ALL \
+           SELECT (SELECT file_id FROM files WHERE file_id > CASE WHEN {delimiter_at} = 0 THEN id \
+             ELSE greatest(id, left(id, length($3) + {delimiter_at} + length($4) - 1) || $5) END \
+             ORDER BY file_id LIMIT 1), place + 1 \
+           FROM firsts WHERE starts_with(id, $3) AND place < $2) \
+         SELECT {} FROM firsts, LATERAL (SELECT * FROM files WHERE file_id = firsts.id LIMIT 1) AS found \
+         WHERE starts_with(id, $3) ORDER BY place",
+        files::COLUMNS
+    );
+    let rows = query(AssertSqlSafe(sql))
+        .bind(after)
+        .bind(with_extra_row(limit))
+        .bind(prefix)
+        .bind(delimiter)
+        .bind(char::MAX.to_string());
+    page(&rows.fetch_all(connection).await?, limit, files::read)
+}
+
 /// Returns the first text after all that start with a prefix; `None` if there is none.
 fn end_of(prefix: &str) -> Option<String> {
     let mut end = prefix.trim_end_matches(char::MAX).to_owned();

@@ -1,6 +1,7 @@
 //! Issues the tickets with which clients use chunks on storage nodes.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fmt;
 use std::time::Duration;
 
@@ -225,12 +226,15 @@ impl Access {
     async fn permit(
         &self,
         operation: ChunkOperation,
-        by_file: BTreeMap<Option<FileId>, Vec<ChunkId>>,
+        mut by_file: BTreeMap<Option<FileId>, Vec<ChunkId>>,
         context: &RequestContext,
     ) -> Result<BTreeMap<ChunkId, u64>, ServiceError> {
         let Some(identity) = context.scope.identity() else {
             return Ok(BTreeMap::new());
         };
+        if operation == ChunkOperation::Read && by_file.len() > 1 {
+            self.drop_readable(identity, &mut by_file, context).await?;
+        }
         let is_bound = operation == ChunkOperation::Write && context.scope.is_enforced();
         let check = |(file, chunks): (Option<FileId>, Vec<ChunkId>)| async move {
             self.obstacle(identity, operation, file.as_ref(), &chunks, context)
@@ -273,6 +277,38 @@ impl Access {
             .await?
             .into_iter()
             .collect())
+    }
+
+    /// Drops the files whose own rows show that a caller with prefixes may read their chunks. This takes one read for many files.
+    async fn drop_readable(
+        &self,
+        identity: &Identity,
+        by_file: &mut BTreeMap<Option<FileId>, Vec<ChunkId>>,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        let reach = identity.reach_for(ChunkOperation::Read);
+        let Some(reach) = reach.filter(|reach| !matches!(reach, Reach::All | Reach::OwnNode)) else {
+            return Ok(());
+        };
+        let files = by_file.keys().flatten();
+        let files = files.filter(|file| reach.includes(file.parts().0));
+        let mut unread: Vec<_> = files.map(|file| vec![file.clone()]).collect();
+        while !unread.is_empty() {
+            let reading = self
+                .base
+                .batch_of_files(&unread, Freshness::default(), context.deadline);
+            let (count, rows) = reading.await?;
+            unread.drain(..count);
+            for (file, row) in rows.value.files {
+                let readable = readable_chunks(Some(&row));
+                if let Entry::Occupied(wanted) = by_file.entry(Some(file))
+                    && wanted.get().iter().all(|chunk| readable.contains(chunk))
+                {
+                    wanted.remove();
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the file or upload that the fields with this prefix name.

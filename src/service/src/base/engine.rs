@@ -4,6 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use futures::{StreamExt as _, stream};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use zephyrfs_core::command::ReportOrder;
 use zephyrfs_core::encoding::Version;
@@ -17,6 +18,9 @@ use super::engine_error::translate;
 use super::error::ServiceError;
 use super::request::{NodeProcess, RequestContext};
 use super::{Base, validate};
+
+/// Commands of one request that wait for the engine at the same time. It writes them to its log together.
+const CONCURRENT_COMMANDS: usize = 256;
 
 impl Base {
     /// Returns the context in which the rules would decide a command now.
@@ -59,6 +63,44 @@ impl Base {
         result.map_err(|error| translate(error, is_keyed))
     }
 
+    /// Like [`Self::propose`] for several commands, which take effect in any order. Each has its own result.
+    pub(crate) async fn propose_all(
+        &self,
+        commands: Vec<(Command, Option<Idempotency>)>,
+        deadline: Instant,
+    ) -> Result<Vec<Result<At<Response>, ServiceError>>, ServiceError> {
+        let deadline = Some(deadline);
+        if has_passed(deadline) {
+            return Err(missed_before_write());
+        }
+        if commands.iter().any(|(command, _)| command.adds_data()) {
+            self.memory_pressure.wait_for_turn(time_left(deadline)).await?;
+        }
+        let permits = commands.iter().map(|_| self.admission.admit());
+        let _permits = permits.collect::<Result<Vec<_>, _>>()?;
+        let proposal = |(command, idempotency)| Proposal {
+            id: self.ids.request(),
+            idempotency,
+            command,
+        };
+        let proposals: Vec<Proposal> = commands.into_iter().map(proposal).collect();
+        let describe = |proposal: &Proposal| (proposal.command.name(), proposal.idempotency.is_some());
+        let descriptions: Vec<_> = proposals.iter().map(describe).collect();
+        let together = self.engine.execute_together(&proposals, time_left(deadline));
+        let results = if let Some(results) = together.await {
+            results
+        } else {
+            let execute = |proposal: Proposal| self.engine.execute(proposal, time_left(deadline));
+            let executing = stream::iter(proposals).map(execute);
+            executing.buffered(CONCURRENT_COMMANDS).boxed().collect().await
+        };
+        let count = |((name, is_keyed), result): ((&str, bool), Result<At<Response>, EngineError>)| {
+            self.commands.with_label_values(&[name, outcome(&result)]).inc();
+            result.map_err(|error| translate(error, is_keyed))
+        };
+        Ok(descriptions.into_iter().zip(results).map(count).collect())
+    }
+
     /// Returns the response that a command would get, without changing anything.
     pub(crate) async fn rehearse(
         &self,
@@ -97,7 +139,7 @@ impl Base {
         Ok(result.map_err(|error| translate(error, false))?.value)
     }
 
-    /// Proposes a command to the engine and counts it by name and outcome. All commands of requests and jobs are
+    /// Proposes a command to the engine and counts it by name and outcome. All single commands of requests and jobs are
     /// proposed here.
     pub(crate) async fn execute(
         &self,

@@ -41,6 +41,20 @@ impl FileSlots {
         }
     }
 
+    /// Returns the number of files that can be in progress.
+    pub(super) const fn total(&self) -> usize {
+        self.total as usize
+    }
+
+    /// Acquires a slot for each of several small files.
+    pub(super) async fn take_for_files(
+        &self,
+        files: usize,
+        deadline: Instant,
+    ) -> Option<OwnedSemaphorePermit> {
+        self.take(files * CHUNKS_PER_SLOT, Some(deadline)).await
+    }
+
     /// Acquires the slots of a file with this many chunks; `None` if they were not free before the deadline.
     async fn take(&self, chunks: usize, deadline: Option<Instant>) -> Option<OwnedSemaphorePermit> {
         let slots = u32::try_from(chunks.div_ceil(CHUNKS_PER_SLOT))

@@ -5,11 +5,12 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
 use zephyrfs_core::row::{Fate, FileChunk, FileKind, FileRow};
-use zephyrfs_core::units::{ByteSize, Timestamp};
+use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 use zephyrfs_runtime::prefix::END;
 
 use super::Files;
+use super::prepared::{Audit, Prepared};
 use super::request::FileListQuery;
 use crate::base::{
     Fingerprinter, ListPage, RequestContext, ServiceError, decode_token, encode_token, inconsistent_state,
@@ -85,21 +86,7 @@ impl Files {
             .base
             .view("the file", reads, context.freshness, context.deadline)
             .await?;
-        let Some(file) = view
-            .files
-            .get(&id)
-            .filter(|file| file.provenance.fate != Fate::Purged)
-        else {
-            let rejection = Rejection::missing(&id);
-            return Err(ServiceError::Rejected { rejection, index });
-        };
-        let value = FileDetails {
-            chunks: chunks_of(&id, file, file.chunks.iter(), &view)?,
-            last_accessed: file.created_at,
-            file: file.clone(),
-            id: id.public(),
-        };
-        Ok(At { index, value })
+        details_in(&id, &view, index)
     }
 
     /// Checks that a request may read a file. A folder above its prefixes is no file, whatever is stored.
@@ -150,6 +137,24 @@ impl Files {
         folder: Option<String>,
         context: RequestContext,
     ) -> Result<At<()>, ServiceError> {
+        let change = self
+            .prepare_deletion(file_id, expected_hash, folder, &context)
+            .await?;
+        let _turn = self.turns.take(0, &context).await?;
+        let At { index, value } = self.carry_out(change, &context).await?;
+        let Response::FileDeleted = value else {
+            return Err(unexpected_response("delete_file"));
+        };
+        Ok(At { index, value: () })
+    }
+
+    pub(super) async fn prepare_deletion(
+        &self,
+        file_id: String,
+        expected_hash: Option<String>,
+        folder: Option<String>,
+        context: &RequestContext,
+    ) -> Result<Prepared, ServiceError> {
         let file: FileId = validate::id(&self.base.limits.for_files(), "file_id", file_id)?;
         let levels = folder.map(|folder| levels_up_to(&folder, &file)).transpose()?;
         context.scope.check_file(&file)?;
@@ -179,14 +184,15 @@ impl Files {
                 )
             }
         };
-        let idempotency = self.base.idempotency(&context, || fingerprint.finish())?;
-        let _turn = self.turns.take(0, &context).await?;
-        let deleting = self.base.propose(command, idempotency, context.deadline);
-        let At { index, value } = context.scope.audit(&file, deleting, |_| Some("deleted")).await?;
-        let Response::FileDeleted = value else {
-            return Err(unexpected_response("delete_file"));
-        };
-        Ok(At { index, value: () })
+        Ok(Prepared {
+            command,
+            idempotency: self.base.idempotency(context, || fingerprint.finish())?,
+            audit: Audit {
+                file,
+                moved: Vec::new(),
+                is_restore: false,
+            },
+        })
     }
 
     /// Returns a page of files, ordered by id.
@@ -272,6 +278,26 @@ impl Files {
             value: Page { items, next },
         })
     }
+}
+
+/// Returns a file whose chunks were loaded, under the id that clients know.
+pub(super) fn details_in(
+    id: &FileId,
+    view: &View,
+    index: AppliedIndex,
+) -> Result<At<FileDetails>, ServiceError> {
+    let file = view.files.get(id);
+    let Some(file) = file.filter(|file| file.provenance.fate != Fate::Purged) else {
+        let rejection = Rejection::missing(id);
+        return Err(ServiceError::Rejected { rejection, index });
+    };
+    let value = FileDetails {
+        chunks: chunks_of(id, file, file.chunks.iter(), view)?,
+        last_accessed: file.created_at,
+        file: file.clone(),
+        id: id.public(),
+    };
+    Ok(At { index, value })
 }
 
 /// Returns the number of folders from that of a file up to `folder`, including both.

@@ -1,14 +1,17 @@
 //! Copies, moves and joins files without transferring their content.
 
+use std::borrow::Cow;
+
 use zephyrfs_core::command::{ComposeFile, FolderRename, Source};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ContentHash, FileId, Stage};
 use zephyrfs_core::row::{Fingerprint, Metadata};
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_core::{Command, FileOutcome, ReadSet, Response, protection};
+use zephyrfs_core::{Command, FileOutcome, ReadSet, Response, View, protection};
 use zephyrfs_proto::coordinator as wire;
 
+use super::prepared::{Audit, Prepared};
 use super::{Files, validate};
 use crate::base::validate::{at_most, byte_size, id, invalid, optional_id, plain_text};
 use crate::base::{Fingerprinter, RequestContext, ServiceError, unexpected_response};
@@ -24,25 +27,40 @@ impl Files {
     /// [`ServiceError`]; `Rejected` if a source is missing or a condition fails.
     pub async fn compose_file(
         &self,
-        mut request: wire::ComposeFileRequest,
+        request: wire::ComposeFileRequest,
         context: RequestContext,
     ) -> Result<At<FileOutcome>, ServiceError> {
+        let is_dry_run = request.dry_run;
+        let change = self.prepare_composition(request, None, &context).await?;
+        let _turn = self.turns.take(0, &context).await?;
+        if is_dry_run {
+            return outcome_of(self.base.rehearse(change.command, &context).await?);
+        }
+        outcome_of(self.carry_out(change, &context).await?)
+    }
+
+    /// Checks a composition. A batch has read its files and their policies already, and passes them as `known`.
+    pub(super) async fn prepare_composition(
+        &self,
+        mut request: wire::ComposeFileRequest,
+        known: Option<&View>,
+        context: &RequestContext,
+    ) -> Result<Prepared, ServiceError> {
         self.base.refresh_cluster_state().await?;
         let receipts: Vec<_> = request
             .sources
             .iter_mut()
             .map(|source| std::mem::take(&mut source.receipts))
             .collect();
-        let is_dry_run = request.dry_run;
         let allows_weaker_policy = request.allow_weaker_policy;
         let vouchers = std::mem::take(&mut request.vouchers);
         let renamed_folder = request.renames_folder.take();
         let rules = request.rules.take();
         let deferred = request.deferred.take();
         let mut command = self.composition(request)?;
-        command.deferred = self.deferred_begin(deferred, &context).await?;
+        command.deferred = self.deferred_begin(deferred, context).await?;
         let is_deferred = command.deferred.is_some();
-        Box::pin(self.check_commit(&command.target, rules.as_ref(), is_deferred, &context)).await?;
+        Box::pin(self.check_commit(&command.target, rules.as_ref(), is_deferred, context)).await?;
         if let Some(folder) = renamed_folder
             && self.base.has_version(Version::RENAMES)
         {
@@ -51,7 +69,7 @@ impl Files {
             };
             command.begins_rename = rename_of(&folder, &command).filter(is_visible).map(Box::new);
         }
-        let idempotency = self.base.idempotency(&context, || fingerprint_of(&command))?;
+        let idempotency = self.base.idempotency(context, || fingerprint_of(&command))?;
         let is_restore = command.is_restore();
         let target_file = command.target.public();
         // The file's own versions and uploads are no copies, even if they are stored under an earlier name.
@@ -59,11 +77,11 @@ impl Files {
         let are_copied: Vec<bool> = command.sources.iter().map(is_copied).collect();
         for source in &mut command.sources {
             if source.file.stage() == Stage::Deleted {
-                source.file = Box::pin(self.stored_version(source.file.clone(), &context)).await?;
+                source.file = Box::pin(self.stored_version(source.file.clone(), known, context)).await?;
             }
         }
         command.restores_earlier_name = is_restore && !command.is_restore();
-        self.access.authorize(&mut command, receipts, &context).await?;
+        self.access.authorize(&mut command, receipts, context).await?;
         let moved: Vec<FileId> = command
             .sources
             .iter()
@@ -71,44 +89,28 @@ impl Files {
             .filter(|file| command.removes_sources && file.is_current() && *file != command.target)
             .collect();
         if !allows_weaker_policy {
-            self.check_protection(&moved, &target_file, &context).await?;
+            self.check_protection(&moved, &target_file, known, context)
+                .await?;
             let sources = command.sources.iter().zip(are_copied);
             let copied = sources.filter(|(_, is_copied)| *is_copied);
             let copied: Vec<FileId> = copied.map(|(source, _)| source.file.clone()).collect();
-            Box::pin(self.check_exposure(&copied, &target_file, &context)).await?;
+            Box::pin(self.check_exposure(&copied, &target_file, known, context)).await?;
         }
-        command.vouched = self.vouched_copies(&vouchers, &context).await?;
+        command.vouched = self.vouched_copies(&vouchers, context).await?;
         if command.sources.len() > 1 {
-            self.bound(&mut command, &context).await?;
+            self.bound(&mut command, context).await?;
         }
-        self.admit_part(&command, &context).await?;
-        let _turn = self.turns.take(0, &context).await?;
-        if is_dry_run {
-            return outcome_of(
-                self.base
-                    .rehearse(Command::ComposeFile(command), &context)
-                    .await?,
-            );
-        }
-        let target = command.target.clone();
-        let result_of = |done: &At<Response>| match done.value {
-            Response::FilePromoted {
-                outcome: FileOutcome::Replaced,
-            } if target.is_current() => Some("replaced"),
-            _ => is_restore.then_some("restored"),
+        self.admit_part(&command, context).await?;
+        let audit = Audit {
+            file: command.target.clone(),
+            moved,
+            is_restore,
         };
-        let composing = context.scope.audit(
-            &target,
-            self.base
-                .propose(Command::ComposeFile(command), idempotency, context.deadline),
-            result_of,
-        );
-        outcome_of(
-            context
-                .scope
-                .audit_all(&moved, composing, |_| Some("moved"))
-                .await?,
-        )
+        Ok(Prepared {
+            command: Command::ComposeFile(command),
+            idempotency,
+            audit,
+        })
     }
 
     /// Refuses a move that would make a file public, or protect it less.
@@ -116,6 +118,7 @@ impl Files {
         &self,
         moved: &[FileId],
         target: &FileId,
+        known: Option<&View>,
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
         // The entry of a folder has nothing to protect.
@@ -127,10 +130,7 @@ impl Files {
             cluster: true,
             ..ReadSet::default()
         };
-        let reading = self
-            .base
-            .view("the policies", reads, Freshness::default(), context.deadline);
-        let view = reading.await?.value;
+        let view = self.known_or_read(known, reads, context).await?;
         let factor = self.base.settings().replication_factor;
         for source in moved {
             if let Some(loss) = protection::loss(&view, factor, source, target) {
@@ -149,6 +149,7 @@ impl Files {
         &self,
         copied: &[FileId],
         target: &FileId,
+        known: Option<&View>,
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
         for group in copied.chunks(SOURCES_AT_ONCE) {
@@ -157,10 +158,9 @@ impl Files {
                 file_policies: group.iter().chain([target]).cloned().collect(),
                 ..ReadSet::default()
             };
-            let reading = self
-                .base
-                .view("the policies", reads, Freshness::default(), context.deadline);
-            let view = reading.await?.value;
+            // The batch does not know a version that is stored under a much earlier name.
+            let known = known.filter(|known| group.iter().all(|file| known.files.contains_key(file)));
+            let view = self.known_or_read(known, reads, context).await?;
             if let Some(source) = group
                 .iter()
                 .find(|source| protection::publishes(&view, source, target))
@@ -174,6 +174,21 @@ impl Files {
             }
         }
         Ok(())
+    }
+
+    async fn known_or_read<'v>(
+        &self,
+        known: Option<&'v View>,
+        reads: ReadSet,
+        context: &RequestContext,
+    ) -> Result<Cow<'v, View>, ServiceError> {
+        if let Some(known) = known {
+            return Ok(Cow::Borrowed(known));
+        }
+        let reading = self
+            .base
+            .view("the policies", reads, Freshness::default(), context.deadline);
+        Ok(Cow::Owned(reading.await?.value))
     }
 
     fn composition(&self, request: wire::ComposeFileRequest) -> Result<ComposeFile, ServiceError> {
@@ -290,7 +305,7 @@ fn rename_of(old: &str, command: &ComposeFile) -> Option<FolderRename> {
     })
 }
 
-fn outcome_of(At { index, value }: At<Response>) -> Result<At<FileOutcome>, ServiceError> {
+pub(super) fn outcome_of(At { index, value }: At<Response>) -> Result<At<FileOutcome>, ServiceError> {
     match value {
         Response::FilePromoted { outcome } => Ok(At {
             index,

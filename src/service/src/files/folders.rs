@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zephyrfs_core::command::{PAGE, PromoteFile, confirmed_copies};
 use zephyrfs_core::copies::Condition;
-use zephyrfs_core::engine::At;
+use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Fate, FileChunk, FileKind, FileRow};
@@ -223,6 +223,7 @@ impl Lister<'_> {
                     prefix: folder.to_owned(),
                     files,
                     size,
+                    first_created_at: (file.created_at.as_millis() / 1_000).cast_signed(),
                 });
                 self.finished = (!self.request.with_sizes).then(|| folder.to_owned());
             }
@@ -398,7 +399,10 @@ impl Files {
                 with_later: request.with_later,
                 sources: &sources,
             });
-            let page = self.versions_at(past, selection, from, context).await?;
+            let page = match self.first_files(lister, from.0.clone(), context).await? {
+                Some(page) => ListedRow::page(page),
+                None => self.versions_at(past, selection, from, context).await?,
+            };
             for (id, file) in page.items {
                 if !lister.add(&id, file)? {
                     return Ok(lister.token());
@@ -413,6 +417,25 @@ impl Files {
             }
             tokio::task::yield_now().await;
         }
+    }
+
+    /// Reads the rest of a page at once, if only the names of its subfolders matter and the engine can skip their files.
+    async fn first_files(
+        &self,
+        lister: &Lister<'_>,
+        after: Option<FileId>,
+        context: &RequestContext,
+    ) -> Result<Option<Page<FileId, FileRow>>, ServiceError> {
+        let request = lister.request;
+        let needs_all = request.with_sizes || request.exact || lister.page.at.is_some();
+        if needs_all || request.delimiter.is_empty() || !context.scope.reach().includes_all(&request.prefix) {
+            return Ok(None);
+        }
+        let folder = (request.prefix.as_str(), request.delimiter.as_str());
+        let limit = (lister.limit + 1).saturating_sub(lister.page.len()).max(1);
+        self.base
+            .first_files(folder, after, limit, context.deadline)
+            .await
     }
 
     /// Adds further files to the subfolder at the cursor, without reading their chunks. Returns true if it may have more.

@@ -143,7 +143,7 @@ impl Files {
             };
             let mut staged = self.staged_id(file.into(), stage, token)?;
             if stage == Stage::Deleted {
-                staged = Box::pin(self.stored_version(staged, &context)).await?;
+                staged = Box::pin(self.stored_version(staged, None, &context)).await?;
             }
             return self.details(staged, &context).await;
         }

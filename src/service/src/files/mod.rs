@@ -2,6 +2,7 @@
 
 mod batch;
 mod catalogue;
+mod changes;
 mod checks;
 mod compose;
 mod deferred;
@@ -11,11 +12,13 @@ mod expiry;
 mod folders;
 mod history;
 mod jobs;
+mod lookups;
 mod names;
 mod no_room;
 mod open_parts;
 mod owner;
 mod policies;
+mod prepared;
 mod public;
 mod purge;
 mod registration;
@@ -38,12 +41,13 @@ use batch::FileSlots;
 
 pub use batch::{FileResults, RegisteredFiles};
 pub use catalogue::{FileChunkDetails, FileDetails, FileSummary};
+pub use changes::ChangeResult;
 pub use folders::{FolderEntry, FolderPage};
 pub use jobs::{PolicyChanges, Retention};
 pub use policies::{ChangedPolicy, PolicyDetails, PolicyEffect, PolicyList};
 pub use purge::PurgedVersions;
 pub use registration::RegisteredFile;
-pub use request::{FileListQuery, FileRegistration};
+pub use request::{FileListQuery, FileRegistration, UploadFilter};
 pub use stages::StagedFile;
 pub use uploads::{BegunUpload, UploadLimits};
 

@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use unicode_normalization::UnicodeNormalization as _;
-use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::PAGE;
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_tls::Permission;
@@ -14,14 +13,11 @@ use super::Files;
 use crate::base::validate::invalid;
 use crate::base::{NameRefusal, RequestContext, ServiceError};
 
-/// Files whose rows are read at the same time. Each can be large.
-const FILES_AT_ONCE: usize = 32;
-
 /// Limit for the spellings of one path that a search follows.
 const MAX_SPELLINGS: usize = 8;
 
 /// The interfaces differ on purpose.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum NameRules {
     /// S3 clients expect that any key can be stored.
     Any,
@@ -31,6 +27,8 @@ pub(super) enum NameRules {
     Paths,
     /// As `Paths`, but a clash that exists already may stay. Special names and look-alikes are refused too.
     Browser,
+    /// As `Browser`, for a file that returns to its own id. That may have a spelling which only other interfaces permit.
+    Returning,
 }
 
 impl NameRules {
@@ -88,7 +86,9 @@ impl Files {
     ) -> Result<Vec<Option<NameRefusal>>, ServiceError> {
         let files_above = match rules {
             NameRules::Any | NameRules::Literal => BTreeSet::new(),
-            NameRules::Paths | NameRules::Browser => self.files_above(ids, context).await?,
+            NameRules::Paths | NameRules::Browser | NameRules::Returning => {
+                self.files_above(ids, context).await?
+            }
         };
         let mut lookups = Lookups {
             files: self,
@@ -128,17 +128,16 @@ impl Files {
         let folders = ids.iter().flat_map(|id| folders_above(id.as_str()));
         let names: BTreeSet<&str> = folders.filter_map(|folder| folder.strip_suffix('/')).collect();
         let is_possible = |name: &&str| !name.is_empty() && may_see(name, context);
-        let names: Vec<&str> = names.into_iter().filter(is_possible).collect();
+        let names = names.into_iter().filter(is_possible);
+        let mut unread: Vec<_> = names.map(|name| vec![FileId::from(name)]).collect();
         let mut found = BTreeSet::new();
-        for group in names.chunks(FILES_AT_ONCE) {
-            let reads = ReadSet {
-                files: group.iter().copied().map(FileId::from).collect(),
-                ..ReadSet::default()
-            };
+        while !unread.is_empty() {
             let reading = self
                 .base
-                .view("the folders", reads, context.freshness, context.deadline);
-            found.extend(reading.await?.value.files.into_keys().map(String::from));
+                .batch_of_files(&unread, context.freshness, context.deadline);
+            let (count, rows) = reading.await?;
+            unread.drain(..count);
+            found.extend(rows.value.files.into_keys().map(String::from));
         }
         Ok(found)
     }
@@ -223,7 +222,7 @@ impl Lookups<'_> {
                     return Ok(Some(NameRefusal::LookAlike { stored }));
                 }
             }
-            NameRules::Literal | NameRules::Paths => {}
+            NameRules::Literal | NameRules::Paths | NameRules::Returning => {}
         }
         let spares_existing_clash = rules != NameRules::Paths;
         for folder in folders_above(id) {

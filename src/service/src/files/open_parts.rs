@@ -9,13 +9,16 @@ use std::time::{Duration, Instant};
 use tokio::sync::Mutex;
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::ComposeFile;
+use zephyrfs_core::command::PAGE;
 use zephyrfs_core::engine::Freshness;
+use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::row::Policies;
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_runtime::clock;
 
 use super::Files;
+use super::renamed::ListedRow;
 use crate::base::{RequestContext, ServiceError, local};
 
 /// Gateways begin the upload ids of these parts with this text.
@@ -27,6 +30,9 @@ const GROUP: &str = "-group";
 /// A count lacks the parts that other replicas have admitted during this time.
 const MAX_AGE: Duration = Duration::from_secs(2);
 
+/// A page of uploads ends after this time, even if it is not full.
+const MAX_LIST_TIME: Duration = Duration::from_secs(1);
+
 /// The time of the last count and the bytes of the open parts, by the prefix of their quota.
 #[derive(Default)]
 pub(super) struct OpenParts(Mutex<HashMap<String, (Instant, ByteSize)>>);
@@ -36,7 +42,45 @@ fn is_multipart(id: &FileId) -> bool {
     id.is_part() && upload_id.starts_with(MULTIPART) && !upload_id.contains(GROUP)
 }
 
+/// The id of each part extends that of its multipart upload, which is a part itself.
+fn is_further_part(id: &FileId) -> bool {
+    let name = id.parts().1.strip_prefix(MULTIPART);
+    name.is_some_and(|name| name.contains('-'))
+}
+
 impl Files {
+    /// Returns a page of the uploads below a prefix, with one row for each multipart upload.
+    pub(super) async fn uploads_without_parts(
+        &self,
+        prefix: &str,
+        mut after: Option<FileId>,
+        limit: usize,
+        context: &RequestContext,
+    ) -> Result<At<Page<FileId, ListedRow>>, ServiceError> {
+        let began = clock::now();
+        let mut items = Vec::new();
+        loop {
+            let reading = self.stored_rows((Stage::Upload, prefix), after, PAGE, context);
+            let At { index, value: page } = reading.await?;
+            items.extend(page.items.into_iter().filter(|(id, _)| !is_further_part(id)));
+            let mut next = page.next;
+            if items.len() > limit {
+                items.truncate(limit);
+                next = items.last().map(|(id, _)| id.clone());
+            }
+            if next.is_none() || items.len() == limit || clock::since(began) >= MAX_LIST_TIME {
+                let value = Page { items, next };
+                return Ok(At { index, value });
+            }
+            // One upload can have thousands of parts.
+            after = next.map(|id| match id.as_str().rsplit_once('-') {
+                Some((upload, _)) if is_further_part(&id) => format!("{upload}-{}", char::MAX).into(),
+                _ => id,
+            });
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Refuses a composition that makes a part for which its quota has no room.
     pub(super) async fn admit_part(
         &self,

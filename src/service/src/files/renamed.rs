@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use zephyrfs_core::View;
 use zephyrfs_core::command::PAGE;
-use zephyrfs_core::engine::{At, Page};
+use zephyrfs_core::engine::{At, Freshness, Page};
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Fate, FileRow};
@@ -14,7 +15,7 @@ use super::earlier_names::{EarlierName, NameSearch};
 use super::history::{Past, Selection};
 use super::{Files, FolderPage};
 use crate::base::validate::plain_text;
-use crate::base::{RequestContext, ServiceError, decode_token, encode_token};
+use crate::base::{RequestContext, ServiceError, decode_token, encode_token, local_at};
 
 /// In the token of a page, the earlier name of the listed folder follows this mark.
 const NAME_MARK: char = '-';
@@ -93,6 +94,18 @@ impl Source {
 fn with_start(text: &str, start: &str, replacement: &str) -> Option<String> {
     text.strip_prefix(start)
         .map(|rest| format!("{replacement}{rest}"))
+}
+
+/// Returns the id that a version would have if it had ended before the last move of its file.
+fn under_last_name(version: &FileId, known: &View, context: &RequestContext) -> Option<FileId> {
+    let from = known
+        .files
+        .get(&version.public())?
+        .provenance
+        .moved_from
+        .as_ref()?;
+    let is_visible = context.scope.shows(from.id.as_str());
+    is_visible.then(|| from.id.staged(Stage::Deleted, version.parts().1))
 }
 
 impl Renaming {
@@ -263,26 +276,36 @@ impl Files {
         })
     }
 
-    /// Returns the id under which a version from a list is stored. An unknown one stays as it is.
+    /// Returns the id under which a version from a list is stored. An unknown one stays as it is. `known` has the rows that
+    /// [`Self::read_batch`] has found.
     pub(super) async fn stored_version(
         &self,
         version: FileId,
+        known: Option<&View>,
         context: &RequestContext,
     ) -> Result<FileId, ServiceError> {
         let file = version.public();
         if !context.scope.shows(file.as_str()) {
             return Ok(version);
         }
-        let rows = self.base.view_of_files(&[&version, &file], context).await?;
-        let mut rows = rows.value.files;
-        if rows.contains_key(&version) {
+        let read;
+        let known = if let Some(known) = known {
+            known
+        } else {
+            let group = [vec![version.clone(), file.clone()]];
+            read = self
+                .read_batch(&group, Freshness::default(), context)
+                .await?
+                .1
+                .value;
+            &read
+        };
+        if known.files.contains_key(&version) {
             return Ok(version);
         }
-        // The restore of a large folder should not need a search for each file.
-        let last_move = rows.remove(&file).and_then(|row| row.provenance.moved_from);
-        let last_name = last_move.map(|from| from.id.to_string());
-        let last_name = Vec::from_iter(last_name.filter(|name| context.scope.shows(name)));
-        if let Some(stored) = self.version_under(last_name, &version, context).await? {
+        if let Some(stored) =
+            under_last_name(&version, known, context).filter(|id| known.files.contains_key(id))
+        {
             return Ok(stored);
         }
         let earlier = NameSearch::new(self, context)
@@ -291,6 +314,31 @@ impl Files {
         let names = earlier.into_iter().map(|earlier| earlier.name).collect();
         let stored = self.version_under(names, &version, context).await?;
         Ok(stored.unwrap_or(version))
+    }
+
+    /// Reads the files of the first groups, and returns the number of those groups. A version that is missing is also sought under
+    /// the last name of its file, so that the restore of a renamed folder needs no search for each file.
+    pub(super) async fn read_batch(
+        &self,
+        groups: &[Vec<FileId>],
+        freshness: Freshness,
+        context: &RequestContext,
+    ) -> Result<(usize, At<View>), ServiceError> {
+        let (count, mut rows) = self
+            .base
+            .batch_of_files(groups, freshness, context.deadline)
+            .await?;
+        let ids = groups.iter().take(count).flatten();
+        let missing = ids.filter(|id| id.stage() == Stage::Deleted && !rows.value.files.contains_key(*id));
+        let sought = missing.filter_map(|version| under_last_name(version, &rows.value, context));
+        let sought: Vec<_> = sought.map(|id| vec![id]).collect();
+        if !sought.is_empty() {
+            let reading = self
+                .base
+                .batch_of_files(&sought, local_at(rows.index), context.deadline);
+            rows.value.files.extend(reading.await?.1.value.files);
+        }
+        Ok((count, rows))
     }
 
     /// Finds the version with the same token under one of these names.

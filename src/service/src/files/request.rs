@@ -35,3 +35,12 @@ pub struct FileListQuery {
     /// Include the versions that have ended with a change of attributes.
     pub with_updates: bool,
 }
+
+/// Narrows a list of uploads.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct UploadFilter {
+    /// Leave out the files whose ids sort before this text.
+    pub start_at: String,
+    /// List only the first part of each multipart upload, which stands for all of it.
+    pub without_s3_parts: bool,
+}

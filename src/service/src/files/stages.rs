@@ -9,16 +9,18 @@ use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Fate, FileKind, FileRow};
 use zephyrfs_core::units::{Millis, Timestamp};
-use zephyrfs_core::{Command, FileOutcome, ReadSet, Response, View};
+use zephyrfs_core::{Command, FileOutcome, ReadSet, View};
 use zephyrfs_proto::coordinator as wire;
 
 use super::Files;
 use super::catalogue::FileSummary;
+use super::compose::outcome_of;
+use super::prepared::{Audit, Prepared};
 use super::renamed::ListedRow;
-use super::request::FileListQuery;
+use super::request::{FileListQuery, UploadFilter};
 use crate::base::{
     Fingerprinter, ListPage, RequestContext, Scope, ServiceError, decode_token_pair, encode_token_pair,
-    unexpected_response, validate,
+    validate,
 };
 
 /// An upload or a deleted version in a list.
@@ -101,25 +103,53 @@ impl Files {
     pub async fn list_staged(
         &self,
         stage: Stage,
+        query: FileListQuery,
+        context: RequestContext,
+    ) -> Result<At<ListPage<StagedFile>>, ServiceError> {
+        self.list_filtered(stage, query, UploadFilter::default(), context)
+            .await
+    }
+
+    /// Returns a page of the uploads that pass a filter, ordered by file.
+    ///
+    /// # Errors
+    /// [`ServiceError`].
+    pub async fn list_uploads(
+        &self,
+        query: FileListQuery,
+        filter: UploadFilter,
+        context: RequestContext,
+    ) -> Result<At<ListPage<StagedFile>>, ServiceError> {
+        self.list_filtered(Stage::Upload, query, filter, context).await
+    }
+
+    async fn list_filtered(
+        &self,
+        stage: Stage,
         FileListQuery {
             prefix,
             page,
             with_updates,
             ..
         }: FileListQuery,
+        filter: UploadFilter,
         context: RequestContext,
     ) -> Result<At<ListPage<StagedFile>>, ServiceError> {
         let (limits, deadline) = (self.base.limits.for_files(), context.deadline);
         let limit = validate::page_size(&limits, page.limit)?;
         let prefix = validate::plain_text("prefix", prefix, limits.max_id_length)?;
         let after: Option<(FileId, String)> = decode_token_pair(&limits, &page.token)?;
-        let after = after.map(|(file, token)| file.staged(stage, &token));
+        let start = validate::plain_text("start_at", filter.start_at, limits.max_id_length)?;
+        let start = (!start.is_empty()).then(|| FileId::from(format!("{}{start}", stage.mark())));
+        let after = after.map(|(file, token)| file.staged(stage, &token)).max(start);
         let rules = self.rules(context.freshness, deadline).await?.value;
         self.base.refresh_cluster_state().await?;
         let retention = Retention::new(&rules, self.lifetimes());
         // Last, because a page of large files must not stay in memory while other reads wait for the database.
         let At { index, value: page } = if stage == Stage::Deleted {
             Box::pin(self.versions_below(&prefix, after, limit, &context)).await?
+        } else if filter.without_s3_parts {
+            Box::pin(self.uploads_without_parts(&prefix, after, limit, &context)).await?
         } else {
             self.stored_rows((stage, &prefix), after, limit, &context).await?
         };
@@ -190,8 +220,20 @@ impl Files {
         request: wire::RestoreFileRequest,
         context: RequestContext,
     ) -> Result<At<FileOutcome>, ServiceError> {
+        let change = self.prepare_restore(request, None, &context).await?;
+        let _turn = self.turns.take(0, &context).await?;
+        outcome_of(self.carry_out(change, &context).await?)
+    }
+
+    /// `known` is as for [`Self::prepare_composition`].
+    pub(super) async fn prepare_restore(
+        &self,
+        request: wire::RestoreFileRequest,
+        known: Option<&View>,
+        context: &RequestContext,
+    ) -> Result<Prepared, ServiceError> {
         let source = self.staged_id(request.file_id.clone(), Stage::Deleted, request.version.clone())?;
-        if Box::pin(self.stored_version(source.clone(), &context)).await? != source {
+        if Box::pin(self.stored_version(source.clone(), known, context)).await? != source {
             // The short form of the command cannot change the name.
             let composition = wire::ComposeFileRequest {
                 file_id: request.file_id.clone(),
@@ -204,11 +246,10 @@ impl Files {
                 copies: 1,
                 ..wire::ComposeFileRequest::default()
             };
-            return Box::pin(self.compose_file(composition, context)).await;
+            return Box::pin(self.prepare_composition(composition, known, context)).await;
         }
-        let author = self.access.author_for(&[&source], |_| false, &context).await?;
-        let _turn = self.turns.take(0, &context).await?;
-        self.promote((source, author), 1, request.replaces, &[], None, context)
+        let author = self.access.author_for(&[&source], |_| false, context).await?;
+        self.prepare_promotion((source, author), 1, request.replaces, &[], None, context)
             .await
     }
 
@@ -221,10 +262,24 @@ impl Files {
         deferred: Option<Box<BeginUpload>>,
         context: RequestContext,
     ) -> Result<At<FileOutcome>, ServiceError> {
+        let preparing =
+            self.prepare_promotion((source, author), copies, replaces, vouchers, deferred, &context);
+        outcome_of(self.carry_out(preparing.await?, &context).await?)
+    }
+
+    async fn prepare_promotion(
+        &self,
+        (source, author): (FileId, Author),
+        copies: u32,
+        replaces: Option<String>,
+        vouchers: &[String],
+        deferred: Option<Box<BeginUpload>>,
+        context: &RequestContext,
+    ) -> Result<Prepared, ServiceError> {
         let replaces = replaces
             .map(|hash| validate::plain_text("replaces", hash, self.base.limits.max_id_length))
             .transpose()?;
-        let idempotency = self.base.idempotency(&context, || {
+        let idempotency = self.base.idempotency(context, || {
             let digest = Fingerprinter::of("promote_file")
                 .text(source.as_str())
                 .number(copies.into());
@@ -239,13 +294,7 @@ impl Files {
             copies,
             replaces: replaces.map(Into::into),
             keep_for: self.keep_for(),
-            vouched: self.vouched_copies(vouchers, &context).await?,
-        };
-        let result_of = |promoted: &At<Response>| match promoted.value {
-            Response::FilePromoted {
-                outcome: FileOutcome::Replaced,
-            } => Some("replaced"),
-            _ => (source.stage() == Stage::Deleted).then_some("restored"),
+            vouched: self.vouched_copies(vouchers, context).await?,
         };
         let command = match deferred {
             None => Command::PromoteFile(command),
@@ -254,14 +303,14 @@ impl Files {
                 ..command.composition()
             }),
         };
-        let promoting = self.base.propose(command, idempotency, context.deadline);
-        let At { index, value } = context.scope.audit(&source, promoting, result_of).await?;
-        let Response::FilePromoted { outcome } = value else {
-            return Err(unexpected_response("promote_file"));
-        };
-        Ok(At {
-            index,
-            value: outcome,
+        Ok(Prepared {
+            command,
+            idempotency,
+            audit: Audit {
+                file: source.public(),
+                moved: Vec::new(),
+                is_restore: source.stage() == Stage::Deleted,
+            },
         })
     }
 

@@ -51,6 +51,16 @@ impl Turns {
         Some(Arc::clone(queue)).filter(|_| parties.queues.len() > 1)
     }
 
+    /// Waits until the caller may write several small files.
+    pub(super) async fn take_for_files(
+        &self,
+        files: usize,
+        context: &RequestContext,
+    ) -> Result<Turn, ServiceError> {
+        self.take(files.saturating_sub(1) * CHUNKS_PER_FILE, context)
+            .await
+    }
+
     /// Waits until the caller may write a file with this many chunks.
     pub(super) async fn take(&self, chunks: usize, context: &RequestContext) -> Result<Turn, ServiceError> {
         let now = clock::now();

@@ -374,7 +374,7 @@ impl Files {
 }
 
 /// Returns `None` without a quota, or while its files are being counted.
-fn quota_of(file: &FileId, view: &View) -> Option<wire::FileQuota> {
+pub(super) fn quota_of(file: &FileId, view: &View) -> Option<wire::FileQuota> {
     let prefix = view.policies.quota_of(file)?;
     let quota = view
         .policies

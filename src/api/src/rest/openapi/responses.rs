@@ -145,7 +145,7 @@ fn executes_one_command(operation: &Operation) -> bool {
     // Each of its files has a result of its own.
     if matches!(
         operation.operation_id.as_deref(),
-        Some("register_files" | "commit_uploads")
+        Some("register_files" | "commit_uploads" | "change_files")
     ) {
         return false;
     }

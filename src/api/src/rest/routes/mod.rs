@@ -4,6 +4,7 @@
 //! routes share.
 
 pub(super) mod admin;
+pub(super) mod batches;
 pub(super) mod checks;
 pub(super) mod chunks;
 pub(super) mod cluster;

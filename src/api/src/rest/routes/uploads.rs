@@ -9,13 +9,15 @@ use zephyrfs_proto::coordinator::{
     CommitUploadsResponse, ComposeFileRequest, ComposeFileResponse, DeletedFile, PurgeVersionsRequest,
     PurgeVersionsResponse, RestoreFileRequest, RestoreFileResponse, UploadLimits, UploadSummary,
 };
-use zephyrfs_service::{FileListQuery, FileResults};
+use zephyrfs_service::{FileListQuery, FileResults, Limits, UploadFilter};
 
 use super::lists::{SoughtId, StagedPageParams};
 use crate::convert::Convert;
+use crate::rest::api_error::ApiError;
 use crate::rest::dto::{self, ErrorBody, FileId, FilePrefix, List, Success};
 use crate::rest::request::{
-    BatchIdempotencyParams, FreshnessParams, IdempotencyParams, JsonBody, Query, ReadContext, WriteContext,
+    BatchIdempotencyParams, FreshnessParams, FromQuery, IdempotencyParams, JsonBody, Query, QueryPairs,
+    ReadContext, WriteContext,
 };
 use crate::rest::response::{ApiResult, JsonResponse, respond, respond_or_reject};
 use crate::rest::state::RestState;
@@ -139,22 +141,31 @@ async fn abort(
 /// List uploads that are not committed
 #[utoipa::path(
     get, path = "/api/v1/uploads", operation_id = "list_uploads", tag = "files",
-    params(("prefix" = Option<FilePrefix>, Query, description = "File id prefix"), StagedPageParams, FreshnessParams),
+    params(
+        ("prefix" = Option<FilePrefix>, Query, description = "File id prefix"),
+        ("start_at" = Option<FilePrefix>, Query, description = "Leave out the files whose ids sort before this text."),
+        ("without_s3_parts" = Option<bool>, Query, description = "List each multipart upload of S3 only once, without its parts."),
+        StagedPageParams, FreshnessParams,
+    ),
     responses((status = 200, description = "A page of uploads", body = List<UploadSummary>)),
 )]
 async fn list(
     State(state): State<RestState>,
     Query(query): Query<FileListQuery>,
+    Query(filter): Query<UploadFilter>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<UploadSummary>> {
-    respond(
-        state
-            .service
-            .files
-            .list_staged(Stage::Upload, query, context)
-            .await,
-        dto::list_page,
-    )
+    let uploads = state.service.files.list_uploads(query, filter, context).await;
+    respond(uploads, dto::list_page)
+}
+
+impl FromQuery for UploadFilter {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        Ok(Self {
+            start_at: pairs.one("start_at")?.unwrap_or_default(),
+            without_s3_parts: pairs.flag("without_s3_parts")?,
+        })
+    }
 }
 
 /// List deleted and replaced files that can be restored

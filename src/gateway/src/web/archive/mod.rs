@@ -2,8 +2,9 @@
 
 mod zip;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::body::Body;
@@ -20,6 +21,8 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 use zephyrfs_client::Moment;
 use zephyrfs_client::api::FolderQuery;
+use zephyrfs_proto::coordinator::FileRecord;
+use zephyrfs_proto::rest::SoughtFile;
 use zephyrfs_server::parameters::{Place, Route};
 
 use super::api::receive;
@@ -28,7 +31,7 @@ use super::routes::RouteTable;
 use super::visitor::{ARCHIVE, Visitor, token_of};
 use super::{attachment, moment_of};
 use crate::failure::{Code, Failure, Result};
-use crate::files::{ByteStream, COMPONENT, CallerFiles, Expected, Incoming, Revision, query_of, stream_of};
+use crate::files::{ByteStream, COMPONENT, CallerFiles, Expected, Incoming, query_of, stream_of};
 use crate::gateway::Gateway;
 use crate::secrets::Grant;
 use zip::{Memory, Zip};
@@ -40,11 +43,22 @@ const MAX_FORM: usize = 4 << 20;
 const SMALL_FILE: u64 = 128 << 10;
 const FILES_AHEAD: usize = 8;
 
-/// Entries that are listed at a time.
-const PAGE: usize = 200;
-
-/// Memory for a page and for the files that are read ahead.
+/// Memory for a short page of entries, and for the files that are read ahead.
 const WORKING_MEMORY: usize = 2 << 20;
+const SHORT_PAGE: usize = 200;
+
+/// Further memory for full pages, with their chunks and tickets.
+const PAGE_MEMORY: usize = 3 << 20;
+
+/// A larger selection is picked from a list of the whole folder.
+const MAX_LISTS: usize = 16;
+
+/// Files are looked up again after this time, because their nodes may have changed.
+const MAX_RECORD_AGE: Duration = Duration::from_secs(30);
+
+/// Between two files, a link is checked again after this time, or after this many bytes.
+const MAX_LINK_AGE: Duration = Duration::from_secs(1);
+const MAX_UNCONFIRMED: u64 = 32 << 20;
 
 /// The address of an archive stays in the browser's list of downloads, so it is valid only briefly.
 const ADDRESS_SECONDS: i64 = 120;
@@ -160,6 +174,9 @@ async fn download(State(gateway): State<Arc<Gateway>>, request: Parts, body: Bod
         moment,
         zip: Zip::new(sender, memory),
         notes: String::new(),
+        confirmed_at: Instant::now(),
+        unconfirmed_bytes: 0,
+        has_page_memory: false,
     };
     // In a task of its own, a lookup ends even if the client stops reading.
     let task = AbortOnDropHandle::new(tokio::spawn(archiver.write(names)));
@@ -190,11 +207,15 @@ struct Archiver {
     moment: Option<Moment>,
     zip: Zip,
     notes: String,
+    /// When the link of the visitor was last known to be valid.
+    confirmed_at: Instant,
+    unconfirmed_bytes: u64,
+    has_page_memory: bool,
 }
 
 /// Returns the content of an entry. That of a small file has arrived already.
-async fn content_of(files: CallerFiles, id: String, version: String) -> Result<ByteStream> {
-    let object = files.open(&id, Revision::named(&version)).await?;
+async fn content_of(files: CallerFiles, record: Result<FileRecord>) -> Result<ByteStream> {
+    let object = files.object_of(record?)?;
     let content = files.read(&object, 0..object.digests.size);
     if object.digests.size > SMALL_FILE {
         return Ok(content);
@@ -204,31 +225,22 @@ async fn content_of(files: CallerFiles, id: String, version: String) -> Result<B
     Ok(stream::iter(blocks).map(|block| Ok(block.into())).boxed())
 }
 
+fn has_content(entry: &Entry) -> bool {
+    entry.target.is_none() && !(entry.id.ends_with('/') && entry.size == 0)
+}
+
+/// Returns the selected name that includes a path, and the names after that path. `names` is the result of [`selection`].
+fn locate<'n>(names: &'n [String], path: &str) -> (Option<&'n String>, &'n [String]) {
+    let (earlier, later) = names.split_at(names.partition_point(|name| name.as_str() <= path));
+    let includes = |name: &&String| *name == path || is_folder(name) && path.starts_with(name.as_str());
+    (earlier.last().filter(includes), later)
+}
+
 impl Archiver {
     async fn write(mut self, names: Vec<String>) -> Result<()> {
-        for name in names {
-            let prefix = format!("{}{name}", self.folder);
-            let mut pages = self.visitor.files.api().folder(&FolderQuery {
-                prefix: &prefix,
-                exact: !is_folder(&name),
-                at: self.moment.as_ref(),
-                skip_unknown: self.moment.is_some(),
-                ..FolderQuery::default()
-            });
-            pages.set_page_size(PAGE);
-            let mut is_found = name.is_empty();
-            while let Some(page) = self.visitor.files.look_up(pages.next_page()).await? {
-                self.visitor.confirm().await?;
-                is_found |= !page.items.is_empty();
-                for unknown in page.unknown {
-                    self.note(&unknown.prefix, "Its state at that moment is not known.")?;
-                }
-                self.add_all(page.items.into_iter().map(Entry::of_listed).collect())
-                    .await?;
-            }
-            if !is_found {
-                self.note(&prefix, "It does not exist any more.")?;
-            }
+        let per_list = if names.len() > MAX_LISTS { names.len() } else { 1 };
+        for names in names.chunks(per_list) {
+            self.add_selected(names).await?;
         }
         if !self.notes.is_empty() {
             let now = chrono::Utc::now().timestamp();
@@ -237,28 +249,129 @@ impl Archiver {
         self.zip.finish().await
     }
 
-    async fn add_all(&mut self, mut entries: VecDeque<Entry>) -> Result<()> {
+    /// Adds the entries with these names, from one list.
+    async fn add_selected(&mut self, names: &[String]) -> Result<()> {
+        let folder = self.folder.clone();
+        let listed = match names {
+            [only] => only.as_str(),
+            _ => "",
+        };
+        let prefix = format!("{folder}{listed}");
+        let moment = self.moment.clone();
+        let query = FolderQuery {
+            prefix: &prefix,
+            exact: !is_folder(listed),
+            at: moment.as_ref(),
+            skip_unknown: moment.is_some(),
+            ..FolderQuery::default()
+        };
+        let api = self.visitor.files.api();
+        let mut pages = api.folder(&query);
+        let place_of = |id: &str| locate(names, id.get(folder.len()..).unwrap_or_default());
+        let mut missing: BTreeSet<&String> = names.iter().filter(|name| !name.is_empty()).collect();
+        while let Some(page) = self.visitor.files.look_up(pages.next_page()).await? {
+            if page.items.len() > SHORT_PAGE && !self.has_page_memory {
+                self.zip.memory.take(PAGE_MEMORY)?;
+                self.has_page_memory = true;
+            }
+            for unknown in page.unknown {
+                let is_around = |name: &String| format!("{folder}{name}").starts_with(&unknown.prefix);
+                if names.len() == 1 || place_of(&unknown.prefix).0.is_some() || names.iter().any(is_around) {
+                    self.note(&unknown.prefix, "Its state at that moment is not known.")?;
+                }
+            }
+            let mut entries: VecDeque<Entry> = page.items.into_iter().map(Entry::of_listed).collect();
+            let last = entries.back().map(|entry| entry.id.clone());
+            entries.retain(|entry| {
+                place_of(&entry.id)
+                    .0
+                    .inspect(|name| _ = missing.remove(name))
+                    .is_some()
+            });
+            while !entries.is_empty() {
+                self.add_first(&mut entries).await?;
+            }
+            // The list jumps over a large part that is not selected.
+            if let Some(last) = last.filter(|_| pages.token().is_some())
+                && let (None, later) = place_of(&last)
+            {
+                let Some(next) = later.first() else { break };
+                let mut before_next = format!("{folder}{next}");
+                before_next.pop();
+                if before_next > last {
+                    pages = api.folder(&FolderQuery {
+                        start_after: &before_next,
+                        ..query
+                    });
+                }
+            }
+        }
+        for name in missing {
+            self.note(&format!("{folder}{name}"), "It does not exist any more.")?;
+        }
+        Ok(())
+    }
+
+    async fn confirm(&mut self) -> Result<()> {
+        self.visitor.confirm().await?;
+        self.confirmed_at = Instant::now();
+        self.unconfirmed_bytes = 0;
+        Ok(())
+    }
+
+    /// Looks up the first entries with one request. Returns their records, and the files through which to read them.
+    async fn look_up(
+        &mut self,
+        entries: &VecDeque<Entry>,
+    ) -> Result<(VecDeque<Result<FileRecord>>, CallerFiles)> {
+        let sought = entries
+            .iter()
+            .filter(|entry| has_content(entry))
+            .map(|entry| SoughtFile {
+                file_id: entry.id.clone(),
+                version: entry.version.clone(),
+            });
+        let sought: Vec<_> = sought.collect();
+        let mut files = self.visitor.files.clone();
+        let mut records = Vec::new();
+        if !sought.is_empty() {
+            records = files.find_first(sought.into_iter()).await?;
+        }
+        self.confirm().await?;
+        files.caller = files.caller.for_reads_of(records.iter().flatten());
+        Ok((records.into(), files))
+    }
+
+    /// Takes the entries that one lookup covers, and adds them.
+    async fn add_first(&mut self, entries: &mut VecDeque<Entry>) -> Result<()> {
+        let (mut records, files) = self.look_up(entries).await?;
+        let looked_up_at = Instant::now();
         let mut ahead = VecDeque::new();
         loop {
-            // A large file is opened only when it is its turn, because its list of nodes would grow stale.
+            // A large file is opened only when it is its turn, because it would hold its budget meanwhile.
             while ahead.len() < FILES_AHEAD
-                && let Some(entry) = entries.pop_front_if(|next| next.size <= SMALL_FILE || ahead.is_empty())
+                && looked_up_at.elapsed() < MAX_RECORD_AGE
+                && let Some(entry) = entries.pop_front_if(|next| {
+                    (next.size <= SMALL_FILE || ahead.is_empty())
+                        && !(has_content(next) && records.is_empty())
+                })
             {
-                let content = self.start_reading(&entry);
-                ahead.push_back((entry, content));
+                let record = records.pop_front_if(|_| has_content(&entry));
+                let read = |record| AbortOnDropHandle::new(tokio::spawn(content_of(files.clone(), record)));
+                ahead.push_back((entry, record.map(read)));
             }
             let Some((entry, content)) = ahead.pop_front() else {
                 return Ok(());
             };
+            if self.confirmed_at.elapsed() >= MAX_LINK_AGE || self.unconfirmed_bytes >= MAX_UNCONFIRMED {
+                self.confirm().await?;
+            }
+            self.unconfirmed_bytes = self.unconfirmed_bytes.saturating_add(entry.size);
             let name = entry.id.get(self.folder.len()..).unwrap_or_default();
             let modified = entry.modified.div_euclid(1_000);
             match (content, entry.target) {
                 (Some(content), _) => match content.await.map_err(Failure::internal)? {
-                    Ok(content) => {
-                        // A slow reader must not get files after its link has ended.
-                        self.visitor.confirm().await?;
-                        self.zip.add_file(name, modified, content).await?;
-                    }
+                    Ok(content) => self.zip.add_file(name, modified, content).await?,
                     Err(failure) if matches!(failure.code, Code::NoSuchKey | Code::InvalidObjectState) => {
                         self.note(&entry.id, &failure.for_people())?;
                     }
@@ -274,20 +387,6 @@ impl Archiver {
                 (None, None) => self.zip.add_folder(name, modified).await?,
             }
         }
-    }
-
-    /// Returns `None` for an entry without content.
-    fn start_reading(&self, entry: &Entry) -> Option<AbortOnDropHandle<Result<ByteStream>>> {
-        if entry.target.is_some() || entry.id.ends_with('/') && entry.size == 0 {
-            return None;
-        }
-        let files = CallerFiles {
-            caller: self.visitor.files.caller.for_another_read(),
-            wants_content: true,
-            ..self.visitor.files.clone()
-        };
-        let reading = content_of(files, entry.id.clone(), entry.version.clone());
-        Some(AbortOnDropHandle::new(tokio::spawn(reading)))
     }
 
     fn note(&mut self, id: &str, reason: &str) -> Result<()> {

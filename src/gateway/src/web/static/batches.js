@@ -1,11 +1,15 @@
-// Changes many entries, one request for each, and tells the user how far it got.
+// Changes many entries, a thousand with each request, and tells the user how far it got.
 
-import { forEachInParallel, Refusal } from "./api.js";
+import { post, Refusal } from "./api.js";
 import { count, counted } from "./format.js";
 import { isFolder, quoted } from "./names.js";
 import { box, button, changed, dialog, element, explain, notify, paragraph } from "./parts.js";
 
-const WORKERS = 5;
+/** The limits of one request. The gateway allows 1 MiB, and a character takes at most three bytes. */
+const MAX_CHANGES = 1000;
+const MAX_CHARACTERS = 340_000;
+
+/** @typedef {{action: string, renames_folder?: string} & Record<string, unknown>} Change */
 
 /** Quick work shows no dialog. */
 const PATIENCE_MS = 300;
@@ -68,30 +72,76 @@ export function whileLooking(look) {
 }
 
 /**
+ * Yields the entries of each request, each with its change.
+ * @template T
+ * @param {T[]} entries
+ * @param {(entry: T) => Change} changeOf
+ */
+function* batchesOf(entries, changeOf) {
+  /** @type {{entry: T, change: Change}[]} */
+  let batch = [];
+  let characters = 0;
+  for (const entry of entries) {
+    const change = changeOf(entry);
+    const length = JSON.stringify(change).length + 1;
+    if (batch.length === MAX_CHANGES || (batch.length && characters + length > MAX_CHARACTERS)) {
+      yield batch;
+      batch = [];
+      characters = 0;
+    }
+    batch.push({ entry, change });
+    characters += length;
+  }
+  if (batch.length) yield batch;
+}
+
+/**
+ * Resolves to the refusal of each change, or to undefined for one that was made.
+ * @param {Change[]} changes
+ * @returns {Promise<(Refusal | undefined)[]>}
+ */
+async function sendChanges(changes) {
+  /** @type {{results: {status: number, error?: string, for_people?: string}[]}} */
+  const { results } = await post("changes", { changes });
+  return results.map((result, position) => {
+    const isGone = result.status === 404 && changes[position]?.action === "delete";
+    return result.status < 300 || isGone ? undefined : new Refusal(result.status, result);
+  });
+}
+
+/**
  * Changes all entries that it can, and reports the result.
  * @template {{id: string}} T
  * @param {[string, string]} words such as "Moving" and "Moved"
  * @param {T[]} entries
- * @param {(entry: T) => Promise<unknown>} change
+ * @param {(entry: T) => Change} changeOf
  * @param {(done: T[]) => unknown} [undo]
  */
-export async function changeAll([doing, did], entries, change, undo) {
+export async function changeAll([doing, did], entries, changeOf, undo) {
   /** @type {T[]} */
   const done = [];
+  /** Only the first move of a folder records its rename. @type {Set<string | undefined>} */
+  const renamed = new Set();
+  /** @param {Change} change */
+  const withoutRepeatedRename = (change) =>
+    renamed.has(change.renames_folder) ? { ...change, renames_folder: undefined } : change;
   let problem = "";
-  await withProgress(`${doing} ${amount(entries)}…`, (signal, advance) => {
-    let isHopeless = false;
-    return forEachInParallel(entries, WORKERS, async (entry) => {
-      if (signal.aborted || isHopeless) return;
-      try {
-        await change(entry);
-        done.push(entry);
-      } catch (error) {
-        problem ||= `${quoted(entry.id)}: ${explain(error)}`;
-        isHopeless ||= error instanceof Refusal && (error.isTemporary || error.status === 401);
+  await withProgress(`${doing} ${amount(entries)}…`, async (signal, advance) => {
+    for (const batch of batchesOf(entries, changeOf)) {
+      const changes = batch.map(({ change }) => withoutRepeatedRename(change));
+      const errors = await sendChanges(changes).catch((error) => changes.map(() => error));
+      for (const [position, { entry, change }] of batch.entries()) {
+        if (errors[position]) {
+          problem ||= `${quoted(entry.id)}: ${explain(errors[position])}`;
+        } else {
+          done.push(entry);
+          renamed.add(change.renames_folder);
+        }
       }
       advance(done.length, entries.length);
-    });
+      const isHopeless = errors.some((error) => error instanceof Refusal && (error.isTemporary || error.status === 401));
+      if (signal.aborted || isHopeless) return;
+    }
   });
   changed();
   const isComplete = done.length === entries.length;

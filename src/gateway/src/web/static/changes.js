@@ -1,7 +1,7 @@
 // Creates folders, and deletes, moves and renames files and folders.
 
 import { canWrite, home, keptFor, ownSubfolders, restorableUntil } from "./account.js";
-import { allEntries, call, fileAddress, firstItem, hasStatus, post, read, withContents } from "./api.js";
+import { allEntries, call, fileAddress, firstItem, read, withContents } from "./api.js";
 import { changeAll, whileLooking } from "./batches.js";
 import { askAboutClashes, entriesAround } from "./clashes.js";
 import { counted, escaped, size } from "./format.js";
@@ -73,34 +73,19 @@ export async function remove(selection) {
   if (!(await choose(`Delete ${subject(selection)}?`, [paragraph(sentences.join(" "))], ["Delete"]))) return false;
   const folders = selection.map(({ id }) => id).filter(isFolder);
   /** @param {Entry} entry */
-  const deleteOne = ({ id }) =>
-    call("DELETE", fileAddress(id, { with_folder: folders.find((folder) => id.startsWith(folder)) })).catch((error) => {
-      if (!hasStatus(error, 404)) throw error;
-    });
+  const deletion = ({ id }) => ({ action: "delete", id, with_folder: folders.find((folder) => id.startsWith(folder)) });
   const isKept = entries.some(({ id }) => keptFor(id) > 0);
-  await changeAll(["Deleting", "Deleted"], entries, deleteOne, isKept ? undoDeletion : undefined);
+  await changeAll(["Deleting", "Deleted"], entries, deletion, isKept ? undoDeletion : undefined);
   return true;
 }
 
 /**
- * Returns a function that moves one entry. The first move of each folder records its rename, so the others wait for that one.
- * @param {string[]} folders
+ * Returns the change that moves one entry.
+ * @param {{id: string, to: string, allow_weaker_policy: boolean}} move
+ * @param {string[]} folders those that move as a whole
  */
-function mover(folders) {
-  /** Tells for each folder whether its rename is recorded. @type {Map<string, Promise<boolean>>} */
-  const recorded = new Map();
-  return async (/** @type {{id: string, to: string, allow_weaker_policy: boolean}} */ move) => {
-    const folder = folders.find((prefix) => move.id.startsWith(prefix));
-    if (!folder) return post("move", move);
-    const earlier = recorded.get(folder) ?? Promise.resolve(false);
-    const moved = earlier.then((isRecorded) => post("move", isRecorded ? move : { ...move, renames_folder: folder }));
-    const hasMoved = () => moved.then(() => true).catch(() => false);
-    recorded.set(
-      folder,
-      earlier.then((isRecorded) => isRecorded || hasMoved()),
-    );
-    return moved;
-  };
+function moveOf(move, folders) {
+  return { action: "move", ...move, renames_folder: folders.find((prefix) => move.id.startsWith(prefix)) };
 }
 
 /**
@@ -181,9 +166,9 @@ async function relocate(selection, folder, newIdOf, isRenaming = false) {
   const renamed = moving.map(({ id }) => id).filter(isFolder);
   /** @param {typeof moves} done */
   const moveBack = (done) => {
-    const putBack = mover(renamed.map(newIdOf));
+    const newFolders = renamed.map(newIdOf);
     return changeAll(["Putting back", "Put back"], done, ({ id, to }) =>
-      putBack({ id: to, to: id, allow_weaker_policy: true }),
+      moveOf({ id: to, to: id, allow_weaker_policy: true }, newFolders),
     );
   };
   // Moving back would not bring back a replaced file, or the entry of a merged folder.
@@ -191,7 +176,7 @@ async function relocate(selection, folder, newIdOf, isRenaming = false) {
   await changeAll(
     isRenaming ? ["Renaming", "Renamed"] : ["Moving", "Moved"],
     moves,
-    mover(renamed),
+    (move) => moveOf(move, renamed),
     isReversible ? moveBack : undefined,
   );
   return true;

@@ -1,7 +1,7 @@
 // The past: deleted files, earlier versions of a file, and a folder as it was.
 
 import { canWrite, now } from "./account.js";
-import { allEntries, pages, post, read, withContents } from "./api.js";
+import { allEntries, pages, read, withContents } from "./api.js";
 import { amount, changeAll, whileLooking } from "./batches.js";
 import { downloadFile } from "./downloads.js";
 import { count, escaped, size } from "./format.js";
@@ -113,8 +113,8 @@ function lastContent(folder, versions, exists) {
 /** @param {Entry[]} versions @param {boolean} replace */
 function restore(versions, replace) {
   /** @param {Entry} entry */
-  const restoreOne = ({ id, version }) => post("copy", { id, version, to: id, replace: replace || isFolder(id) });
-  return changeAll(["Restoring", "Restored"], versions, restoreOne);
+  const restoration = ({ id, version }) => ({ action: "copy", id, version, to: id, replace: replace || isFolder(id) });
+  return changeAll(["Restoring", "Restored"], versions, restoration);
 }
 
 /** @param {Entry[]} deleted */

@@ -1,0 +1,127 @@
+//! Looks up and deletes many files with a few calls to the coordinator.
+
+use zephyrfs_client::proxy::{ANY_NAME, change_files, find_first_files};
+use zephyrfs_proto::coordinator::FileRecord;
+use zephyrfs_proto::rest::{FileAction, FileChange, SoughtFile};
+
+use super::{CallerFiles, Conditions, DIGESTS};
+use crate::failure::{Code, Failure, Result, found};
+
+/// A file to delete.
+pub(crate) struct Deletion {
+    pub(crate) id: String,
+    /// The folder that the caller is deleting as a whole.
+    pub(crate) folder: Option<String>,
+    pub(crate) conditions: Conditions,
+}
+
+impl CallerFiles {
+    /// Looks up as many of the first files as fit into one response, and at least one.
+    pub(crate) async fn find_first(
+        &self,
+        files: impl Iterator<Item = SoughtFile> + Send,
+    ) -> Result<Vec<Result<FileRecord>>> {
+        let records = self.look_up(find_first_files(&self.api(), files)).await?;
+        Ok(records
+            .into_iter()
+            .map(|record| record.map_err(Failure::from))
+            .collect())
+    }
+
+    /// Looks up current files, and returns them without their chunks.
+    pub(crate) async fn find_all(&self, ids: &[&str]) -> Result<Vec<Result<Option<FileRecord>>>> {
+        let mut records = Vec::new();
+        while records.len() < ids.len() {
+            let sought = |id: &&str| SoughtFile {
+                file_id: (*id).to_owned(),
+                version: String::new(),
+            };
+            let rest: Vec<_> = ids[records.len()..].iter().map(sought).collect();
+            for record in self.find_first(rest.into_iter()).await? {
+                records.push(found(record.map(|record| FileRecord {
+                    chunks: Vec::new(),
+                    ..record
+                })));
+            }
+        }
+        Ok(records)
+    }
+
+    /// Makes changes in any order. Those that were refused already keep their place among the results.
+    pub(crate) async fn change_all(&self, changes: Vec<Result<FileChange>>, names: &str) -> Vec<Result<()>> {
+        let mut results = Vec::new();
+        let mut due = Vec::new();
+        for change in changes {
+            results.push(change.map(|change| due.push(change)));
+        }
+        let outcomes = change_files(&self.api(), due, names).await;
+        for (result, outcome) in results.iter_mut().filter(|result| result.is_ok()).zip(outcomes) {
+            *result = outcome.map(drop).map_err(Failure::from);
+        }
+        results
+    }
+
+    /// Deletes a file. With `folder`, the caller is deleting that whole folder.
+    pub(crate) async fn delete(
+        &self,
+        id: String,
+        folder: Option<String>,
+        conditions: Conditions,
+    ) -> Result<()> {
+        let deletion = Deletion {
+            id,
+            folder,
+            conditions,
+        };
+        self.delete_all(vec![Ok(deletion)]).await?.into_iter().collect()
+    }
+
+    /// Like [`Self::change_all`], for deletions with conditions.
+    pub(crate) async fn delete_all(&self, deletions: Vec<Result<Deletion>>) -> Result<Vec<Result<()>>> {
+        let conditional = deletions
+            .iter()
+            .flatten()
+            .filter(|deletion| deletion.conditions.limits_writes());
+        let ids: Vec<&str> = conditional.map(|deletion| deletion.id.as_str()).collect();
+        let mut records = self.find_all(&ids).await?.into_iter();
+        let change = |deletion: Result<Deletion>| {
+            let Deletion {
+                id,
+                folder,
+                conditions,
+            } = deletion?;
+            let replaces = if conditions.limits_writes() {
+                let record = records.next().transpose()?.flatten();
+                Some(self.hash_to_delete(&id, record, &conditions)?)
+            } else {
+                None
+            };
+            Ok(FileChange {
+                replaces,
+                folder,
+                ..FileChange::new(FileAction::Delete, id)
+            })
+        };
+        let changes = deletions.into_iter().map(change).collect();
+        Ok(self.change_all(changes, ANY_NAME).await)
+    }
+
+    /// Checks the conditions of a deletion. Returns the hash that the coordinator checks again when it takes effect.
+    fn hash_to_delete(
+        &self,
+        id: &str,
+        record: Option<FileRecord>,
+        conditions: &Conditions,
+    ) -> Result<String> {
+        let Some(record) = record else {
+            return Code::NoSuchKey.fail(format!("there is no file {id}"));
+        };
+        let stored = record.metadata.get(DIGESTS).map_or("", String::as_str);
+        let digests = self.digests(stored, &record.file_hash, record.file_size);
+        conditions.check_write(&digests.etag, record.written_at)?;
+        if record.file_hash.is_empty() {
+            return Code::NoSuchKey.fail(format!("there is no file {id} with a hash to compare"));
+        }
+        Ok(record.file_hash)
+    }
+}

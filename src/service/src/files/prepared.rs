@@ -1,0 +1,85 @@
+//! A change of a file that has passed the checks of the service, and only has to be proposed.
+
+use futures::StreamExt as _;
+use futures::stream::FuturesOrdered;
+use tokio::sync::oneshot;
+use zephyrfs_core::engine::At;
+use zephyrfs_core::id::FileId;
+use zephyrfs_core::{Command, FileOutcome, Idempotency, Response};
+
+use super::Files;
+use crate::base::{RequestContext, Scope, ServiceError};
+
+pub(super) struct Prepared {
+    pub(super) command: Command,
+    pub(super) idempotency: Option<Idempotency>,
+    pub(super) audit: Audit,
+}
+
+/// What the audit log needs to know about a change.
+pub(super) struct Audit {
+    pub(super) file: FileId,
+    /// The sources that disappear.
+    pub(super) moved: Vec<FileId>,
+    pub(super) is_restore: bool,
+}
+
+impl Audit {
+    async fn record(
+        self,
+        scope: &Scope,
+        change: impl Future<Output = Result<At<Response>, ServiceError>>,
+    ) -> Result<At<Response>, ServiceError> {
+        let result_of = |done: &At<Response>| match done.value {
+            Response::FileDeleted => Some("deleted"),
+            Response::FilePromoted {
+                outcome: FileOutcome::Replaced,
+            } if self.file.is_current() => Some("replaced"),
+            _ => self.is_restore.then_some("restored"),
+        };
+        let changing = scope.audit(&self.file, change, result_of);
+        scope.audit_all(&self.moved, changing, |_| Some("moved")).await
+    }
+}
+
+impl Files {
+    pub(super) async fn carry_out(
+        &self,
+        change: Prepared,
+        context: &RequestContext,
+    ) -> Result<At<Response>, ServiceError> {
+        let proposing = self
+            .base
+            .propose(change.command, change.idempotency, context.deadline);
+        change.audit.record(&context.scope, proposing).await
+    }
+
+    /// Carries out changes in any order, and returns their results in the given one.
+    pub(super) async fn carry_out_all(
+        &self,
+        changes: Vec<Prepared>,
+        scope: &Scope,
+        deadline: std::time::Instant,
+    ) -> Vec<Result<At<Response>, ServiceError>> {
+        let mut commands = Vec::new();
+        let mut replies = Vec::new();
+        // The audits wait beside the proposals, so that they also record a request that is cancelled.
+        let mut audits = FuturesOrdered::new();
+        for change in changes {
+            let (reply, result) = oneshot::channel();
+            commands.push((change.command, change.idempotency));
+            replies.push(reply);
+            let result = async { result.await.map_err(|_| ServiceError::Internal)? };
+            audits.push_back(change.audit.record(scope, result));
+        }
+        let proposing = async {
+            let results = self.base.propose_all(commands, deadline).await;
+            let results = results.unwrap_or_else(|error| vec![Err(error); replies.len()]);
+            for (reply, result) in replies.into_iter().zip(results) {
+                // Its audit is dropped only together with this future.
+                let _sent = reply.send(result);
+            }
+        };
+        futures::future::join(audits.collect(), proposing).await.0
+    }
+}
