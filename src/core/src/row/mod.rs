@@ -52,7 +52,8 @@ pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
 pub use file::{
-    Attributes, Fate, FileChunk, FileKind, FileRow, MovedFrom, Provenance, content_size, is_encrypted,
+    Attributes, Fate, FileChunk, FileKind, FileRow, MovedFrom, Provenance, SEAL_PREFIX, cluster_key_of,
+    content_size, has_own_key, is_encrypted, key_folder_of,
 };
 pub use history::{Gap, History, Timeline};
 pub use knowledge::{KeptBackup, Knowledge};
