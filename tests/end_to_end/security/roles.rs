@@ -86,7 +86,7 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         "CreateLink" | "ListLinks" | "GetLink" | "WithdrawLink" | "CountDrop" => {
             &["viewer", "client", "limited", "operator"]
         }
-        "ListTokens" => &["operator"],
+        "ListTokens" | "ListEncryptableFiles" => &["operator"],
         "GetNetworkStatus" | "GetNetworkStats" | "GetDrainStatus" | "GetRepairStatus" | "GetDeletions"
         | "GetDatabaseStats" | "ListTasks" | "ExplainChunk" | "WhyChunk" | "WhyNode" | "WhyTask"
         | "CheckStop" => &["viewer", "client", "n1", "operator"],

@@ -7,6 +7,7 @@ mod access;
 mod call;
 mod cluster;
 mod files;
+mod in_place;
 mod keys;
 mod moment;
 mod nodes;

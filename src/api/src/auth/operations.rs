@@ -113,6 +113,8 @@ static OPERATIONS: &[Operation] = &[
     operation("ApproveDeletions", Operate),
     operation("KeepChunks", Operate),
     operation("PurgeVersions", Operate),
+    operation("ListEncryptableFiles", Operate),
+    operation("EncryptInPlace", Operate),
     operation("SetPolicy", Operate),
     operation("RemovePolicy", Operate),
     operation("TransferLeader", Operate),

@@ -153,6 +153,7 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .merge(uploads::routes())
         .merge(transfers::routes())
         .merge(batches::routes())
+        .merge(super::routes::in_place::routes())
         .merge(public::routes())
         .merge(folders::routes())
         .merge(policies::routes())

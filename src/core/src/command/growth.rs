@@ -39,6 +39,7 @@ impl Command {
             | Self::AssignVerifications(_)
             | Self::RecordVerifications(_)
             | Self::RevokeDeletions(_)
+            | Self::EncryptInPlace(_)
             | Self::DiscardFiles(_)
             | Self::ChangePolicy(_)
             | Self::ApplyPolicies(_)

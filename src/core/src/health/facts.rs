@@ -42,6 +42,8 @@ pub struct Facts<'a> {
     pub backups: BackupFacts,
     /// The room that versions take.
     pub history: &'a HistoryFacts,
+    /// The plain content in a cluster that encrypts.
+    pub plain: super::PlainFacts,
     /// The replicas that nodes should know.
     pub directory: &'a Directory,
     /// Nodes that called during a recovery, but were not in its backup.

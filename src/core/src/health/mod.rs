@@ -10,6 +10,7 @@ mod facts;
 mod files;
 mod history;
 mod nodes;
+mod plain;
 mod problem;
 mod replicas;
 #[cfg(test)]
@@ -24,6 +25,7 @@ pub use facts::{Counts, Facts, HealthSettings};
 pub use files::{CanRead, Doubt, MayFail};
 pub use history::HistoryFacts;
 pub use nodes::is_nearly_full;
+pub use plain::{PlainContent, PlainFacts};
 pub use problem::{Details, ExpiringCertificate, Problem, ProblemKind, Severity};
 pub use replicas::{ReplicaFacts, ReplicaProblem, replica_problems};
 pub use text::describe_links;
@@ -56,6 +58,7 @@ pub fn diagnose(facts: &Facts<'_>) -> Diagnosis {
     problems.extend(nodes.problems);
     problems.extend(files::problems(facts));
     problems.extend(history::problems(facts, uploads.problem.as_ref()));
+    problems.extend(facts.plain.problems());
     problems.extend(uploads.problem);
     problems.extend(backups::problems(facts, &backup));
     problems.extend(directory::problems(facts));

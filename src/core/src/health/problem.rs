@@ -89,6 +89,7 @@ problem_kinds! {
     HistoryTakesSpace, "history_takes_space", Warning;
     HistoryBudgetFull, "history_budget_full", Warning;
     SharedHistoryFull, "shared_history_full", Warning;
+    PlainContent, "plain_content", Warning;
     DrainsBlocked, "drains_blocked", Warning;
     CertificatesExpire, "certificates_expire", Warning;
     WidePrefixes, "wide_prefixes", Warning;
@@ -108,6 +109,7 @@ problem_kinds! {
     FilesDegraded, "files_degraded", Notice;
     FilesUnconfirmed, "files_unconfirmed", Notice;
     NodesInDoubt, "nodes_in_doubt", Notice;
+    PlainContentPermitted, "plain_content_permitted", Notice;
     TimeAhead, "time_ahead", Notice;
     ConversionsAwaitTraffic, "conversions_await_traffic", Notice;
     ConversionsAwaitSleepers, "conversions_await_sleepers", Notice;
@@ -167,6 +169,8 @@ pub enum Details {
     },
     /// Folders, each with the size of its history.
     Folders(Vec<(String, ByteSize)>),
+    /// Files and versions that are not encrypted.
+    Plain(super::PlainContent),
     /// The affected nodes.
     Nodes(Vec<NodeId>),
     /// The nodes that have not learned a change.

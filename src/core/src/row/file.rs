@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{AppliedPolicies, ChunkRow, Metadata};
-use crate::id::{ChunkId, ContentHash, FileId, NodeId};
+use crate::id::{ChunkId, ContentHash, FileId, NodeId, is_hash};
 use crate::units::{ByteSize, Timestamp};
 
 /// A file in any [`Stage`](crate::id::Stage).
@@ -174,6 +174,25 @@ impl FileRow {
             || self.owner.is_none()
             || self.attributes.is_some()
             || self.metadata.is_some()
+    }
+
+    /// Returns true if the cluster may encrypt this content with its keys, or has done so.
+    ///
+    /// Nodes of the previous server read their registered files themselves. An author who has only named chunks must not get the
+    /// content of others under its key.
+    pub fn is_encryptable(&self) -> bool {
+        self.is_uploaded()
+            && !self.provenance.is_unproven
+            && !has_own_key(self.hash.as_str())
+            && !self.chunks.is_empty()
+            && self.chunks.iter().all(|chunk| is_hash(chunk.id.as_str()))
+    }
+
+    /// Returns the [digests](Metadata::DIGESTS), or an empty text.
+    pub fn digests(&self) -> &str {
+        let metadata = self.metadata.as_deref();
+        let digests = metadata.and_then(|metadata| metadata.values.get(Metadata::DIGESTS));
+        digests.map_or("", String::as_str)
     }
 
     /// Keeps an uploaded file uploaded when its version goes on in this row, which may have an owner.

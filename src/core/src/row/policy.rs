@@ -415,6 +415,11 @@ impl Policies {
             .any(|(_, row)| row.settings.requires_encryption.is_some())
     }
 
+    /// Returns true if an operator has permitted plain content in a file, with `--encryption optional`.
+    pub fn permit_plain(&self, file: &FileId) -> bool {
+        self.decide_encryption(file) && self.encryption_of(file).is_none()
+    }
+
     /// Returns what the policies make public under an id. Uploads and earlier versions never are.
     pub fn publicity(&self, file: &FileId) -> Publicity {
         let mut policies = self.of(file).filter(|_| file.is_current());

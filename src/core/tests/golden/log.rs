@@ -272,6 +272,13 @@ golden!(commands, "command", Command {
         deletion: DeleteFile { file: "a/b".into(), keep_for: Millis::new(3) },
         levels: 2,
     }),
+    Command::EncryptInPlace(_) => Command::EncryptInPlace(zephyrfs_core::command::EncryptInPlace {
+        target: "a".into(),
+        content_id: "c".to_owned(),
+        hash: "h".into(),
+        digests: "d".to_owned(),
+        part: "p".into(),
+    }),
 });
 
 golden!(restores_of_earlier_names, "restore_17", ComposeFile {

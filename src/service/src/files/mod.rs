@@ -11,6 +11,7 @@ mod encrypted_folders;
 mod expiry;
 mod folders;
 mod history;
+mod in_place;
 mod jobs;
 mod lookups;
 mod names;

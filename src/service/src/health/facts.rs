@@ -48,6 +48,7 @@ impl Health {
             policy_copies: statistics.map_or(&no_policies, |statistics| &statistics.policy_copies),
             unknown_chunks: statistics.map_or(0, |statistics| statistics.waiting_deletions),
             history: statistics.map_or(&no_history, |statistics| &statistics.history),
+            plain: statistics.map(|statistics| statistics.plain).unwrap_or_default(),
             full_disks: &status.full_disks,
             backups: BackupFacts {
                 are_failing: statistics.is_some_and(|statistics| statistics.backups_are_failing),

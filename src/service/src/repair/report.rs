@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use zephyrfs_core::health::HistoryFacts;
+use zephyrfs_core::health::{HistoryFacts, PlainFacts};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, ChunkCounts, TaskClass};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
@@ -52,6 +52,8 @@ pub struct RepairReport {
     pub wide_prefixes: Vec<String>,
     /// The room that versions take.
     pub history: HistoryFacts,
+    /// The plain content in a cluster that encrypts.
+    pub plain: PlainFacts,
 }
 
 /// Scheduled backups of a replica.
@@ -327,6 +329,8 @@ pub struct RepairStatistics {
     pub wide_prefixes: Vec<String>,
     /// The room that versions take.
     pub history: HistoryFacts,
+    /// The plain content in a cluster that encrypts.
+    pub plain: PlainFacts,
 }
 
 /// A pass that has not finished.
@@ -356,6 +360,7 @@ impl From<RepairReport> for RepairStatistics {
             policy_copies: report.policy_copies,
             wide_prefixes: report.wide_prefixes,
             history: report.history,
+            plain: report.plain,
         }
     }
 }

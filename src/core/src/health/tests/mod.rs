@@ -35,6 +35,7 @@ struct Scene {
     full_disks: FullDisks,
     backups: BackupFacts,
     history: HistoryFacts,
+    plain: super::PlainFacts,
     database_problem: Option<&'static str>,
     replicas_differ: bool,
     expiring_certificates: Vec<String>,
@@ -66,6 +67,7 @@ fn healthy() -> Scene {
             ..BackupFacts::default()
         },
         history: HistoryFacts::default(),
+        plain: super::PlainFacts::default(),
         database_problem: None,
         replicas_differ: false,
         expiring_certificates: Vec::new(),
@@ -138,6 +140,7 @@ impl Scene {
     fn diagnosis(&self) -> Diagnosis {
         diagnose(&Facts {
             history: &self.history,
+            plain: self.plain,
             now: NOW,
             settings: HealthSettings {
                 replication_factor: self.replication_factor,

@@ -425,6 +425,18 @@ fn rows_of_history() -> Vec<Row> {
                 "files_degraded, 4: Chunks of files have too few copies: 4 in at least 1 file and 2 earlier versions",
             ],
         ),
+        row(
+            healthy().with(|scene| {
+                scene.plain.left.files = 2;
+                scene.plain.left.file_bytes = ByteSize::new(2_048);
+                scene.plain.left.versions = 1;
+                scene.plain.permitted.files = 1;
+            }),
+            [
+                "plain_content, 3: Storage nodes can read content that is not encrypted yet: 2 files (2.0 KiB) and 1 earlier version (0 B)",
+                "plain_content_permitted, 1: Storage nodes can read content whose policy makes encryption optional: 1 file (0 B)",
+            ],
+        ),
         row(with_history.clone(), []),
         row(
             with_history.clone().fill_levels([87; 4]),

@@ -43,6 +43,15 @@ impl Problem {
                 };
                 folders.iter().map(describe).collect::<Vec<_>>().join(", ")
             }
+            Details::Plain(content) => {
+                let files = (content.files, "file", content.file_bytes);
+                let versions = (content.versions, "earlier version", content.version_bytes);
+                let amounts = [files, versions].into_iter().filter(|(count, ..)| *count > 0);
+                let describe = |(count, noun, bytes): (u64, &str, ByteSize)| {
+                    format!("{} ({})", counted(count, noun), bytesize::ByteSize(bytes.get()))
+                };
+                amounts.map(describe).collect::<Vec<_>>().join(" and ")
+            }
             Details::Nodes(nodes) => first_names(nodes),
             Details::Behind(nodes) => first_names(nodes),
             Details::NewerBackup { nodes, cluster } => {
@@ -121,6 +130,10 @@ impl ProblemKind {
             Self::VersionsLost => "Chunks of earlier versions are lost",
             Self::VersionsUnavailable => "Chunks of earlier versions cannot be read",
             Self::HistoryTakesSpace => "Earlier versions take space that new files need",
+            Self::PlainContent => "Storage nodes can read content that is not encrypted yet",
+            Self::PlainContentPermitted => {
+                "Storage nodes can read content whose policy makes encryption optional"
+            }
             Self::HistoryBudgetFull => "Folders have nearly used up their history budget",
             Self::SharedHistoryFull => "The folders without a quota have nearly used up their history budget",
             Self::RepairLacksRoom => "Coded chunks lack shards, and their repair waits for room",
@@ -224,6 +237,14 @@ impl ProblemKind {
             Self::HistoryTakesSpace => {
                 "`coordinator file purge FOLDER/` frees the history of a folder for good, and keeps its current \
                  files. Deleting files frees no space until their versions expire or are purged."
+            }
+            Self::PlainContent => {
+                "An operator encrypts it with `coordinator key rotate`, which reads it and stores it again. The files \
+                 keep their times, versions and links."
+            }
+            Self::PlainContentPermitted => {
+                "Once no client of 0.19 reads such a folder, encrypt it with `coordinator key rotate FOLDER \
+                 --include-plain`, and unset the encryption in its policy."
             }
             Self::HistoryBudgetFull | Self::SharedHistoryFull => {
                 "Writes beyond it are refused. Free a folder's history with `coordinator file purge FOLDER/`, or \
