@@ -12,6 +12,7 @@ use reqwest::header::{AUTHORIZATION, HeaderMap};
 use zephyrfs_api_client::{Api, ClientError, Endpoints, NodeClient, Replicas, Token};
 use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_proto::coordinator::{ChunkOnNode, FileRecord, GetFileInfoResponse};
+use zephyrfs_proto::rest::FileChange;
 
 pub use crate::catalog::batches::{ANY_NAME, change_files, find_first_files};
 pub use crate::catalog::rules::encryption::is_encrypted;
@@ -30,7 +31,9 @@ pub use crate::put::stream::{
     Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamTarget, StreamWriter,
 };
 pub use crate::put::writer::MAX_SMALL_FILE;
+use crate::report::Outcome;
 use crate::transfer::Transfer;
+pub use crate::transfer::cluster_keys::FileKeys;
 use crate::transfer::files::{Files, Proxied};
 use crate::transfer::shortcuts::FirstChunk;
 use crate::transfer::upcoming::UpcomingReads;
@@ -127,6 +130,8 @@ impl Proxy {
 
 impl Caller {
     /// Limits a caller to public files. It can then only [look them up](Self::look_up_to_read) and [read](Self::read) them.
+    ///
+    /// Its token should be the proxy's own, with the role `gateway`. Without one, it cannot read files under a key of the cluster.
     #[must_use]
     pub fn only_public(mut self) -> Self {
         if let Some(proxied) = &mut self.files.proxied {
@@ -177,7 +182,43 @@ impl Caller {
         self.files.api()
     }
 
-    /// Prepares to write a file, or the entry of a folder.
+    /// Returns the key with which this id is written now: the proxy's own, or the cluster's. `None` if content is stored plain, or if
+    /// the caller may not write the id. All callers share a cache of keys, so the answer says nothing about the caller's rights.
+    pub async fn key_for_writing(&self, id: &str) -> Result<Option<EncryptionKey>, ClientError> {
+        if let Some(own) = self.files.keys.for_writing() {
+            return Ok(Some(own.clone()));
+        }
+        let keys = Transfer::new(&self.files).keys_to_write(&[id]).await?;
+        Ok(keys.into_values().next())
+    }
+
+    /// Like [`Self::key_for_writing`], after a refusal with the cause `StaleKey` or `PlainRefused`. It bypasses and updates the cache.
+    pub async fn fresh_key_for_writing(&self, id: &str) -> Result<Option<EncryptionKey>, ClientError> {
+        if let Some(own) = self.files.keys.for_writing() {
+            return Ok(Some(own.clone()));
+        }
+        Transfer::new(&self.files).fresh_key_to_write(id).await
+    }
+
+    /// Returns the keys of files with these ids and hashes, which the caller must have looked up or listed. Only keys that are not
+    /// cached cost a request.
+    pub async fn keys_for_reading(&self, files: &[(&str, &str)]) -> Result<FileKeys, ClientError> {
+        Transfer::new(&self.files).keys_to_read(files).await
+    }
+
+    /// Like [`change_files`], also between top-level names. The first move of a renamed top-level folder hands over its keys. Other
+    /// files that need another key are read and stored again, which takes as long as their transfer.
+    pub async fn change_files(
+        &self,
+        changes: Vec<FileChange>,
+        names: &str,
+        budget: &Budget,
+    ) -> Vec<Result<Outcome, ClientError>> {
+        let transfer = Transfer::new(&self.files);
+        Box::pin(transfer.make_changes(changes, names, Some(budget))).await
+    }
+
+    /// Prepares to write a file, or the entry of a folder. The writer gets its key by itself.
     pub fn writer(&self, target: StreamTarget, budget: &Budget) -> Result<StreamWriter, ClientError> {
         StreamWriter::for_proxy(&self.files, target, budget)
     }
@@ -197,6 +238,11 @@ impl Caller {
     /// Checks that a file can be read with the keys of the proxy.
     pub fn layout(&self, record: FileRecord) -> Result<Layout, ClientError> {
         Layout::of(record, false, &self.files.keys)
+    }
+
+    /// Checks that a file which the caller has looked up can be read, with a key of the proxy or of the cluster.
+    pub async fn open(&self, record: FileRecord) -> Result<Layout, ClientError> {
+        Transfer::new(&self.files).layout(record, false).await
     }
 
     /// Yields the verified bytes of a range of a file.

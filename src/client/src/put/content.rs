@@ -29,7 +29,7 @@ const SLICE: u64 = 512 << 10;
 pub(crate) struct HashedFile {
     pub(crate) path: PathBuf,
     source: Source,
-    key: Option<EncryptionKey>,
+    pub(crate) key: Option<EncryptionKey>,
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) size: u64,
@@ -83,15 +83,18 @@ impl HashedFile {
 
     /// Returns the same content in smaller chunks.
     pub(crate) async fn cut_again(&self, chunk_size: u64) -> Result<Self, ClientError> {
+        self.read_again(chunk_size, self.key.clone()).await
+    }
+
+    /// Returns the same content in other chunks, or with another key.
+    pub(crate) async fn read_again(
+        &self,
+        chunk_size: u64,
+        key: Option<EncryptionKey>,
+    ) -> Result<Self, ClientError> {
         let old = self.clone();
         blocking(move || {
-            let file = LocalFile {
-                path: old.path,
-                source: old.source,
-                id: Some(old.id).filter(|id| *id != old.hash),
-                size: old.size,
-            };
-            let new = Self::read(file, ChunkFormat::fixed(chunk_size, old.key.as_ref()))?;
+            let new = Self::read(old.to_local(), ChunkFormat::fixed(chunk_size, key.as_ref()))?;
             Ok(Self {
                 name: old.name,
                 attributes: old.attributes,
@@ -99,6 +102,16 @@ impl HashedFile {
             })
         })
         .await?
+    }
+
+    /// Returns the file as it was before it was hashed.
+    pub(crate) fn to_local(&self) -> LocalFile {
+        LocalFile {
+            path: self.path.clone(),
+            source: self.source.clone(),
+            id: (self.id != self.hash).then(|| self.id.clone()),
+            size: self.size,
+        }
     }
 
     pub(crate) fn with_source(self, source: Source) -> Self {

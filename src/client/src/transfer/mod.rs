@@ -1,6 +1,7 @@
 //! The state that everything within one call of [`Files`] shares: known nodes, their speeds and failures, and tickets.
 
 pub(crate) mod backoff;
+pub(crate) mod cluster_keys;
 pub(crate) mod files;
 pub(crate) mod growth;
 pub(crate) mod node_list;
