@@ -5,6 +5,8 @@
 //!
 //! Internal: any release may change this crate, except for what `zephyrfs-client` exposes.
 
+mod master;
+
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -13,6 +15,8 @@ use aes_gcm_siv::{AeadInOut as _, Aes256GcmSiv, KeyInit as _};
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use ring::hmac;
 use ring::rand::SystemRandom;
+
+pub use master::{MasterSecret, WrappingKey};
 
 /// Bytes of content in a frame. The last frame of a chunk may have fewer.
 pub const FRAME: usize = 1 << 20;

@@ -56,6 +56,7 @@ macro_rules! problem_kinds {
 problem_kinds! {
     FilesLost, "files_lost", Critical;
     FilesUnavailable, "files_unavailable", Critical;
+    KeysLocked, "keys_locked", Critical;
     DatabaseRefusesWrites, "database_refuses_writes", Critical;
     RepairStopped, "repair_stopped", Critical;
     ReplicasDiffer, "replicas_differ", Critical;
@@ -100,6 +101,9 @@ problem_kinds! {
     SpaceHeldForBackup, "space_held_for_backup", Warning;
     NoSurvivingBackup, "no_surviving_backup", Warning;
     NoUpgradeBackup, "no_upgrade_backup", Warning;
+    NoRecoveryKey, "no_recovery_key", Warning;
+    OldClients, "old_clients", Warning;
+    EncryptionWaits, "encryption_waits", Notice;
     TooFewNodes, "too_few_nodes", Notice;
     AllNodesSleep, "all_nodes_sleep", Notice;
     NodesAsleep, "nodes_asleep", Notice;
@@ -186,6 +190,17 @@ pub enum Details {
     Replicas(Vec<String>),
     /// Names of the replicas, each with the id of its recovery key.
     Keys(Vec<(String, Option<String>)>),
+    /// The replicas that cannot open the master secret.
+    Locked {
+        /// Their names.
+        replicas: Vec<String>,
+        /// Ids of the recovery keys that would open it.
+        recovery_keys: Vec<String>,
+    },
+    /// Descriptions of programs that have called.
+    Callers(Vec<String>),
+    /// Days until the problem ends by itself.
+    DaysLeft(u64),
     /// Nodes that keep failing to read from others, ordered by witness and cause.
     Links(Vec<BrokenLink>),
     /// The expiring certificates.

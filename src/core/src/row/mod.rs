@@ -17,6 +17,7 @@ mod disk;
 mod drain;
 mod file;
 mod history;
+mod keys;
 mod knowledge;
 mod link;
 mod metadata;
@@ -56,6 +57,7 @@ pub use file::{
     content_size, has_own_key, is_encrypted, key_folder_of,
 };
 pub use history::{Gap, History, Timeline};
+pub use keys::{FolderKey, FolderKeys, HandOver, KeyNote, KeyRecord, KeyRow, Wrap, WrapKind, WrappedSecret};
 pub use knowledge::{KeptBackup, Knowledge};
 pub use link::{DropRoom, Link, LinkOperation, LinkRow};
 pub use metadata::Metadata;

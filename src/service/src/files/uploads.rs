@@ -190,6 +190,11 @@ impl Files {
         let (mut file, attributes) = validate::upload(&self.base.limits, upload)?;
         let author = self.access.author_for(&[&file.id], |_| false, context).await?;
         self.access.check_place((&file.id, file.size), context).await?;
+        Box::pin(
+            self.keys
+                .check_write(&file.id, file.hash.as_str(), file.size, context),
+        )
+        .await?;
         if !allows_plain && !is_in_place {
             Box::pin(self.check_forgotten_key(&file, context)).await?;
         }

@@ -61,6 +61,7 @@ impl Health {
                 held_chunks: statistics.map_or(0, |statistics| statistics.chunks_awaiting_backup),
             },
             directory: &known.directory.with_members(&status.members),
+            keys: &self.keys.facts(),
             later_nodes: &known.later_nodes,
             database_problem: status.database_problem.as_deref(),
             wide_prefixes: statistics.map_or(&[], |statistics| &statistics.wide_prefixes),

@@ -16,6 +16,7 @@ use crate::copies::Copies;
 use crate::directory::DirectoryKeeper;
 use crate::drains::Drains;
 use crate::files::Files;
+use crate::keys::Keys;
 use crate::nodes::Nodes;
 use crate::placement::Placer;
 use crate::repair::Repairer;
@@ -31,6 +32,7 @@ pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyCopy};
 pub struct Health {
     base: Arc<Base>,
     access: Arc<Access>,
+    keys: Arc<Keys>,
     watch: Arc<Watches>,
     placement: Arc<Placer>,
     copies: Arc<Copies>,
@@ -46,6 +48,7 @@ impl Health {
     pub(crate) fn new(
         base: &Arc<Base>,
         access: &Arc<Access>,
+        keys: &Arc<Keys>,
         watch: &Arc<Watches>,
         placement: &Arc<Placer>,
         copies: &Arc<Copies>,
@@ -58,6 +61,7 @@ impl Health {
         Arc::new(Self {
             base: Arc::clone(base),
             access: Arc::clone(access),
+            keys: Arc::clone(keys),
             watch: Arc::clone(watch),
             placement: Arc::clone(placement),
             copies: Arc::clone(copies),

@@ -9,7 +9,7 @@ mod replicas;
 
 use std::collections::BTreeSet;
 
-use super::{BackupFacts, Counts, Diagnosis, Facts, HealthSettings, HistoryFacts, diagnose};
+use super::{BackupFacts, Counts, Diagnosis, Facts, HealthSettings, HistoryFacts, KeyFacts, diagnose};
 use crate::copies::Condition;
 use crate::directory::Directory;
 use crate::engine::FullDisks;
@@ -41,6 +41,7 @@ struct Scene {
     expiring_certificates: Vec<String>,
     wide_prefixes: Vec<String>,
     is_ahead_of_clock: bool,
+    keys: KeyFacts,
     directory: Directory,
     later_nodes: Vec<NodeId>,
 }
@@ -73,6 +74,7 @@ fn healthy() -> Scene {
         expiring_certificates: Vec::new(),
         wide_prefixes: Vec::new(),
         is_ahead_of_clock: false,
+        keys: KeyFacts::default(),
         directory: Directory::default(),
         later_nodes: Vec::new(),
     };
@@ -163,6 +165,7 @@ impl Scene {
             unknown_chunks: self.unknown_chunks,
             full_disks: &self.full_disks,
             backups: self.backups,
+            keys: &self.keys,
             directory: &self.directory,
             later_nodes: &self.later_nodes,
             database_problem: self.database_problem,

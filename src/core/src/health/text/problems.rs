@@ -64,6 +64,18 @@ impl Problem {
                 };
                 keys.iter().map(describe).collect::<Vec<_>>().join(", ")
             }
+            Details::Locked {
+                replicas,
+                recovery_keys,
+            } => {
+                format!(
+                    "{} (it needs the recovery key {})",
+                    first_names(replicas),
+                    recovery_keys.join(" or ")
+                )
+            }
+            Details::Callers(callers) => callers.join(", "),
+            Details::DaysLeft(days) => format!("{} left", counted(*days, "day")),
             Details::Links(links) => describe_links(links.iter()).join("; "),
             Details::Certificates(certificates) => first_names(certificates),
             Details::Prefixes(prefixes) => prefixes.join(", "),
@@ -180,6 +192,14 @@ impl ProblemKind {
             Self::RecoveryKeysDiffer => "The replicas have different recovery keys",
             Self::NoSurvivingBackup => "No backup would survive the loss of all replicas",
             Self::NoUpgradeBackup => "The upgrade of the data version waits, because its backup fails",
+            Self::KeysLocked => "Replicas cannot open the master secret, so they serve no encrypted files",
+            Self::NoRecoveryKey => {
+                "Storage nodes can read new files, because the cluster has no recovery key"
+            }
+            Self::OldClients => {
+                "Storage nodes can read new files, because some callers could not read encrypted ones"
+            }
+            Self::EncryptionWaits => "New files stay plain until no old client has called for a week",
             Self::TooFewNodes => "New files get too few copies",
             Self::AllNodesSleep => "All storage nodes may sleep, so files can be unreadable at times",
             Self::NodesAsleep => "Storage nodes are asleep or paused, as announced",
@@ -351,6 +371,21 @@ impl ProblemKind {
             Self::NoUpgradeBackup => {
                 "The leader's log shows the reason. Correct backup.location, or free space there. To upgrade without a way \
                  back, set backup.before_upgrade to false."
+            }
+            Self::KeysLocked => {
+                "Put the old recovery key back as backup.recovery_key_file, and restart them. Nothing was overwritten. To \
+                 replace that key, change no TLS key or node CA in the same restart."
+            }
+            Self::NoRecoveryKey => {
+                "Run `coordinator cluster complete`, or `coordinator key create FILE` without a cluster folder. Give every \
+                 replica that key as backup.recovery_key_file, and keep a copy elsewhere."
+            }
+            Self::OldClients => {
+                "Upgrade them to 0.20, and give gateways that serve public files a token of the role gateway. Encryption \
+                 begins a week after their last call, or at once with `coordinator key begin`."
+            }
+            Self::EncryptionWaits => {
+                "Clients and gateways of 0.19 cannot read encrypted files. If all are upgraded, run `coordinator key begin`."
             }
             Self::TooFewNodes => "Repair adds the others when enough nodes are in service.",
             Self::AllNodesSleep => "Add two nodes that stay on. Repair then gives them a copy of each chunk.",
