@@ -298,6 +298,15 @@ fn client_role(
         role: role.unwrap_or(old.role),
         prefixes: prefixes.unwrap_or(old.prefixes),
     };
+    if grant.role == Role::Gateway {
+        return Err(match role {
+            None => other_kind(Role::Gateway.as_str()),
+            Some(_) => CliError::Rejected(
+                "only tokens have the role gateway; run `coordinator token create NAME --role gateway`"
+                    .to_owned(),
+            ),
+        });
+    }
     if !grant.prefixes.is_empty() && !grant.role.takes_prefixes() {
         return Err(CliError::Rejected(problem.to_owned()));
     }

@@ -194,11 +194,13 @@ impl Grant {
     }
 
     /// Like [`Self::parse`], for a certificate. A replica can propose every change anyway, so it counts as an operator.
+    ///
+    /// The role `gateway` is for tokens only. In a certificate, it marks one that serves HTTPS, and permits nothing.
     pub fn in_certificate(text: &str) -> Option<Self> {
         if text == REPLICA {
             Some(Role::Operator.into())
         } else {
-            Self::parse(text)
+            Self::parse(text).filter(|grant| grant.role != Role::Gateway)
         }
     }
 

@@ -13,6 +13,7 @@ use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceC
 use zephyrfs_tests::{TestAuthority, TestNode, until};
 
 /// Names of the identities. Each has the role of its name, except the storage node `n1`, and the client `limited` to `n1`.
+/// The certificate of a gateway permits nothing.
 const IDENTITIES: [Option<&str>; 7] = [
     None,
     Some("viewer"),
@@ -84,8 +85,7 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "ActivateNode"
         | "MaintainNode"
         | "UpdateChunkLocations" => &["n1", "operator"],
-        "FindFileKeys" => &["viewer", "client", "limited", "operator", "gateway"],
-        "CreateLink" | "ListLinks" | "GetLink" | "WithdrawLink" | "CountDrop" => {
+        "FindFileKeys" | "CreateLink" | "ListLinks" | "GetLink" | "WithdrawLink" | "CountDrop" => {
             &["viewer", "client", "limited", "operator"]
         }
         "ListTokens" | "ListEncryptableFiles" => &["operator"],
