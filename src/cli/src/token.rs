@@ -1,9 +1,11 @@
 //! `coordinator token`: creates, lists and revokes tokens.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use zephyrfs_cipher::key_folder_of;
 use zephyrfs_proto::rest::{CreateTokenRequest, CreatedToken, Success, TokenRecord};
 use zephyrfs_tls::{Role, token_id};
 
@@ -91,6 +93,13 @@ impl TokenAction {
                         "this token opens all files; to limit a token to a folder, create it with --prefix",
                     );
                 }
+                for folder in partly_opened_folders(&request.prefixes) {
+                    session.output.note(&format!(
+                        "if the cluster encrypts, this token gets the key of all of {}, so its holder could decrypt the rest of that \
+                         folder on a storage node's disk; to prevent that, give them a top-level folder",
+                        display::escaped(folder)
+                    ));
+                }
                 Ok(())
             }
             Self::SignIn { valid_for } => sign_in(valid_for, session).await,
@@ -102,6 +111,20 @@ impl TokenAction {
             }
         }
     }
+}
+
+/// Returns the top-level folders of which these prefixes cover only a part.
+fn partly_opened_folders(prefixes: &[String]) -> BTreeSet<&str> {
+    let mut partly = BTreeSet::new();
+    let mut wholly = BTreeSet::new();
+    for prefix in prefixes {
+        let folder = key_folder_of(prefix);
+        match prefix.strip_prefix(folder) {
+            Some("" | "/" | "/*") => wholly.insert(folder),
+            _ => partly.insert(folder),
+        };
+    }
+    &partly - &wholly
 }
 
 /// The token is in the fragment of the link, which browsers send to no server.

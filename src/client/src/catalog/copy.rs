@@ -1,6 +1,7 @@
 //! Copies and moves files. Their content stays where it is, unless it needs the key of another top-level folder.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_cipher::{cluster_key_id_of, own_key_id_of};
@@ -131,6 +132,7 @@ impl Files {
         notices.extend(about_encryption);
         copying.arrived = Box::pin(copying.find_arrived(&files)).await?;
         let mut report = copying.run(files).await;
+        report.sent = copying.transfer.reencrypted_bytes.load(Ordering::Relaxed);
         // Nothing is lost if nothing has arrived, but policies that were set stay.
         if options.with_policies || report.failures.is_empty() || !report.changes.is_empty() {
             report.notices = notices;
@@ -226,15 +228,19 @@ impl Copying<'_> {
         let Some(folder) = folder.filter(|folder| !self.source.starts_with(folder)) else {
             return Ok(None);
         };
-        let Some((plain, _)) = entries.iter().find(|(_, version)| is_plain(version)) else {
+        let Some((plain, version)) = entries.iter().find(|(_, version)| is_plain(version)) else {
             return Ok(None);
         };
         let encrypted = self.transfer.encrypted_files_of(folder).await?;
         let Some(other) = encrypted.iter().find(|file| !entries.contains_key(&file.file_id)) else {
             return Ok(None);
         };
+        let state = match cluster_key_id_of(&version.hash) {
+            Some(_) => "has only a key of the cluster",
+            None => "stays unencrypted",
+        };
         Ok(Some(format!(
-            "{} stays unencrypted, unlike {}; `coordinator key rotate --include-plain` encrypts it",
+            "{} {state}, unlike {}; `coordinator key rotate --include-plain` encrypts it",
             self.new_id(plain),
             other.file_id
         )))

@@ -3,6 +3,7 @@
 //! The coordinator refuses such a change only after all its other checks. So the guards of a copy or move have been applied by now.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -166,6 +167,9 @@ impl<'r> Reencryption<'r> {
         writer.current_hash.clone_from(&change.replaces);
         if original.layout.chunks.len() > 1 {
             writer.check(id, rules).await?;
+            // The operator may have lowered the limit since the original was stored.
+            let max_chunk_size = writer.limits().max_chunk_size.unsigned_abs();
+            writer.options.chunk_size = writer.options.chunk_size.min(Some(max_chunk_size));
         }
 
         let mut metadata = original.record.metadata.clone();
@@ -189,8 +193,10 @@ impl<'r> Reencryption<'r> {
             budget: content.budget.clone(),
             attributes: original.record.attributes,
         };
-        let stored = stream.store(&mut content, Schedule::Pipe, |_| {}).await?;
-        Ok(stored.outcome)
+        let stored = stream.store(&mut content, Schedule::Pipe, |_| {}).await;
+        let sent = stream.writer.sent.load(Ordering::Relaxed);
+        self.transfer.reencrypted_bytes.fetch_add(sent, Ordering::Relaxed);
+        Ok(stored?.outcome)
     }
 
     fn read(&self, original: &Original, ending: Ending) -> Decrypted {

@@ -19,7 +19,7 @@ use super::keys::{WriterKeys, is_same_key};
 use super::options::StoreOptions;
 use super::parts::Parts;
 use super::source::Source;
-use super::writer::Writer;
+use super::writer::{Writer, chosen_chunk_size};
 use crate::content::boundaries::{Boundaries, CONTENT_DEFINED_SIZES};
 use crate::content::budget::{Budget, SEGMENT_IN_MEMORY};
 use crate::content::chunking::ChunkFormat;
@@ -267,7 +267,13 @@ impl StreamWriter {
         schedule: Schedule,
         ready: mpsc::Sender<Result<HashedSegment, S::Error>>,
     ) {
-        let mut chunker = Chunker::new(schedule, self.writer.options.chunk_size, &self.limits());
+        let writer = &self.writer;
+        let chosen = chosen_chunk_size(
+            writer.options.chunk_size,
+            writer.stored_limits(),
+            writer.keys.has_any(),
+        );
+        let mut chunker = Chunker::new(schedule, chosen, &self.limits());
         let mut stream_hasher = Box::<blake3::Hasher>::default();
         let mut open_chunk = Vec::new();
         while let Ok(slot) = ready.reserve().await {

@@ -12,7 +12,6 @@ use super::keys::WriterKeys;
 use super::options::StoreOptions;
 use crate::content::MAX_CHUNK;
 use crate::content::boundaries::CONTENT_DEFINED_SIZES;
-use crate::content::keys::content_size;
 use crate::report::{CopyCount, Report};
 use crate::transfer::Transfer;
 use crate::transfer::files::Files;
@@ -68,9 +67,6 @@ impl Writer {
         let mut options = options.clone();
         let compares_keys = options.keep_encrypted;
         options.keep_encrypted = compares_keys && key.is_none();
-        if let Some(chunk_size) = &mut options.chunk_size {
-            *chunk_size = content_size(key, MAX_CHUNK).min(*chunk_size);
-        }
         Ok(Self {
             keys: WriterKeys::new(key),
             transfer,
@@ -209,4 +205,18 @@ pub(crate) fn for_content(mut limits: UploadLimits, is_encrypted: bool) -> Uploa
     }
     limits.max_chunk_size = largest.cast_signed();
     limits
+}
+
+/// Returns the user's chunk size. One that the limits allow for plain content is reduced until its encrypted chunks fit too.
+pub(crate) fn chosen_chunk_size(
+    chosen: Option<u64>,
+    limits: UploadLimits,
+    is_encrypted: bool,
+) -> Option<u64> {
+    let largest = |is_encrypted| for_content(limits, is_encrypted).max_chunk_size.unsigned_abs();
+    let chosen = chosen?;
+    if chosen > largest(false) {
+        return Some(chosen);
+    }
+    Some(chosen.min(largest(is_encrypted)))
 }

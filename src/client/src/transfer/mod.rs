@@ -36,6 +36,8 @@ pub(crate) struct Transfer {
     pub(crate) api: Api,
     done_bytes: AtomicU64,
     total_bytes: AtomicU64,
+    /// Bytes that copies, moves and restores have sent to storage nodes.
+    pub(crate) reencrypted_bytes: AtomicU64,
     pub(crate) node_list: Mutex<Option<Arc<NodeList>>>,
     /// Those that have come with the lookup of a file.
     pub(crate) some_nodes: OnceLock<Arc<NodeList>>,
@@ -58,6 +60,7 @@ impl Transfer {
             api: files.api().with_circuit_breaker(),
             done_bytes: AtomicU64::new(0),
             total_bytes: AtomicU64::new(0),
+            reencrypted_bytes: AtomicU64::new(0),
             node_list: Mutex::default(),
             some_nodes: OnceLock::new(),
             window: Window::new(),

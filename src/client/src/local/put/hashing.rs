@@ -18,7 +18,7 @@ use crate::put::content::HashedFile;
 use crate::put::keys::is_same_key;
 use crate::put::options::StoreOptions;
 use crate::put::source::LocalFile;
-use crate::put::writer::for_content;
+use crate::put::writer::{chosen_chunk_size, for_content};
 
 /// The stored files, as far as the local ones are compared with them.
 pub(super) struct StoredSide {
@@ -135,7 +135,7 @@ impl Hashing {
         let chunker = Chunker::for_file(
             &job.file.path,
             job.file.size,
-            self.options.chunk_size,
+            chosen_chunk_size(self.options.chunk_size, job.limits, key.is_some()),
             is_content_defined,
             &for_content(job.limits, key.is_some()),
         )?;
