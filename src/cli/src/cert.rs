@@ -75,7 +75,7 @@ enum NewCertificate {
         #[command(flatten)]
         options: IssueArgs,
     },
-    /// Create a certificate with which a gateway serves HTTPS. It has no permissions
+    /// Create a certificate with which a gateway serves HTTPS. As its --credential, it permits only getting the keys of public files
     Gateway {
         /// Name of the gateway
         #[arg(value_parser = values::id)]
@@ -212,7 +212,7 @@ fn create(dir: &Path, subject: NewCertificate, output: &mut Output<'_>) -> Resul
             issue(dir, name, options, |old| same_role(old, REPLICA))?
         }
         NewCertificate::Gateway { name, options } => {
-            issue(dir, name, options, |old| same_role(old, "gateway"))?
+            issue(dir, name, options, |old| same_role(old, Role::Gateway.as_str()))?
         }
         NewCertificate::Node { name, options } => {
             issue(dir, name, options, |old| same_role(old, Role::Node.as_str()))?
