@@ -20,7 +20,7 @@ from lib.manifests.kustomization import parse
 TEMPLATE = "k8s/chart/templates/recovery-key.yaml"
 # The path of each API, and the kinds that the chart looks up or renders there.
 APIS = {
-    "/api/v1": ["Secret", "PersistentVolumeClaim", "Service", "ServiceAccount"],
+    "/api/v1": ["Secret", "ConfigMap", "PersistentVolumeClaim", "Service", "ServiceAccount"],
     "/apis/apps/v1": ["StatefulSet", "Deployment"],
     "/apis/policy/v1": ["PodDisruptionBudget"],
     "/apis/networking.k8s.io/v1": ["NetworkPolicy"],

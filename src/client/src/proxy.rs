@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
-use zephyrfs_api_client::{Api, ClientError, Endpoints, NodeClient, Replicas, Token};
+use zephyrfs_api_client::{Api, Client, ClientError, Endpoints, NodeClient, Replicas, Token};
 use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_proto::coordinator::{ChunkOnNode, FileRecord, GetFileInfoResponse};
 use zephyrfs_proto::rest::FileChange;
+use zephyrfs_tls::Credentials;
 
 pub use crate::catalog::batches::{ANY_NAME, change_files, find_first_files};
 pub use crate::catalog::rules::encryption::is_encrypted;
@@ -95,6 +96,11 @@ impl Proxy {
         self
     }
 
+    /// Sets the proxy's own credentials. Only the [caller for public files](Self::public_caller) uses them.
+    pub fn set_credentials(&mut self, credentials: Credentials) -> Result<(), ClientError> {
+        self.replicas.set_credentials(credentials)
+    }
+
     /// Learns new replicas and CAs for ever. Returns at once without TLS.
     pub async fn follow_cluster(&self) {
         self.replicas.follow().await;
@@ -107,6 +113,20 @@ impl Proxy {
 
     /// Acts with a token. `forwarded_for` lists the caller's addresses, as the header `X-Forwarded-For` does.
     pub fn caller(&self, token: Option<Token>, forwarded_for: Option<String>) -> Caller {
+        self.caller_through(&self.replicas.client(), token, forwarded_for)
+    }
+
+    /// Acts for a stranger, who can only [look up](Caller::look_up_to_read), [open](Caller::open) and [read](Caller::read) public
+    /// files. For those under a key of the cluster, the proxy needs credentials with the role `gateway`.
+    pub fn public_caller(&self, forwarded_for: Option<String>) -> Caller {
+        let mut caller = self.caller_through(&self.replicas.identified_client(), None, forwarded_for);
+        if let Some(proxied) = &mut caller.files.proxied {
+            proxied.is_public = true;
+        }
+        caller.into_visitor()
+    }
+
+    fn caller_through(&self, client: &Client, token: Option<Token>, forwarded_for: Option<String>) -> Caller {
         let has_token = token.is_some();
         let mut headers = HeaderMap::from_iter(token.map(|token| (AUTHORIZATION, token.header())));
         if let Some(Ok(addresses)) = forwarded_for.map(TryInto::try_into) {
@@ -117,7 +137,7 @@ impl Proxy {
                 has_token,
                 ..self.common.clone()
             }),
-            client: Arc::new(self.replicas.client().for_caller(headers)),
+            client: Arc::new(client.for_caller(headers)),
             ..self.files.clone()
         };
         Caller {
@@ -129,17 +149,6 @@ impl Proxy {
 }
 
 impl Caller {
-    /// Limits a caller to public files. It can then only [look them up](Self::look_up_to_read) and [read](Self::read) them.
-    ///
-    /// Its token should be the proxy's own, with the role `gateway`. Without one, it cannot read files under a key of the cluster.
-    #[must_use]
-    pub fn only_public(mut self) -> Self {
-        if let Some(proxied) = &mut self.files.proxied {
-            proxied.is_public = true;
-        }
-        self.into_visitor()
-    }
-
     /// Makes the reads of a caller count against the share of the nodes' traffic that visitors have.
     #[must_use]
     pub fn into_visitor(mut self) -> Self {
@@ -196,6 +205,9 @@ impl Caller {
     pub async fn fresh_key_for_writing(&self, id: &str) -> Result<Option<EncryptionKey>, ClientError> {
         if let Some(own) = self.files.keys.for_writing() {
             return Ok(Some(own.clone()));
+        }
+        if !self.files.may_get_keys() {
+            return Ok(None);
         }
         Transfer::new(&self.files).fresh_key_to_write(id).await
     }

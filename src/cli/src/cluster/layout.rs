@@ -51,7 +51,9 @@ impl FromStr for Host {
         {
             return Err("no certificate can name this host; check its spelling");
         }
-        if [OPERATOR, GATEWAY].contains(&name.as_str()) || crate::cert::RESERVED_NAMES.contains(&name.as_str()) {
+        if [OPERATOR, GATEWAY].contains(&name.as_str())
+            || crate::cert::RESERVED_NAMES.contains(&name.as_str())
+        {
             return Err("this name is reserved; add the domain or the port");
         }
         Ok(Self {
