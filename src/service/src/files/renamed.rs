@@ -108,20 +108,21 @@ fn under_last_name(version: &FileId, known: &View, context: &RequestContext) -> 
     is_visible.then(|| from.id.staged(Stage::Deleted, version.parts().1))
 }
 
+/// Returns the start of the internal ids of the versions of a file, or of those in a folder.
+fn start_of_versions(name: &str) -> String {
+    let mark = Stage::Deleted.mark();
+    if name.ends_with('/') {
+        format!("{mark}{name}")
+    } else {
+        format!("{mark}{}", FileId::from(name).staged_prefix())
+    }
+}
+
 impl Renaming {
-    /// For the internal ids of the versions of a file, or of those in a folder.
     fn of_versions(old: &str, new: &str) -> Self {
-        let start = |name: &str| {
-            let mark = Stage::Deleted.mark();
-            if name.ends_with('/') {
-                format!("{mark}{name}")
-            } else {
-                format!("{mark}{}", FileId::from(name).staged_prefix())
-            }
-        };
         Self {
-            old: start(old),
-            new: start(new),
+            old: start_of_versions(old),
+            new: start_of_versions(new),
         }
     }
 
@@ -197,9 +198,15 @@ impl Files {
         limit: usize,
         context: &RequestContext,
     ) -> Result<At<Page<FileId, ListedRow>>, ServiceError> {
-        let mut sources = self.sources_of(prefix, context).await?;
-        if !prefix.is_empty() && !prefix.ends_with('/') {
-            sources.extend(self.sources_of(&format!("{prefix}/"), context).await?);
+        let folder = (!prefix.is_empty() && !prefix.ends_with('/')).then(|| format!("{prefix}/"));
+        let mut sources = Vec::new();
+        for name in [Some(prefix), folder.as_deref()].into_iter().flatten() {
+            // The search costs several reads, and later pages of a folder are past the file with its name.
+            let start = start_of_versions(name);
+            let is_past = |after: &FileId| *after.as_str() > *start && !after.as_str().starts_with(&start);
+            if !after.as_ref().is_some_and(is_past) {
+                sources.extend(self.sources_of(name, context).await?);
+            }
         }
         self.merged_versions(prefix, &sources, None, (after, limit), context)
             .await
