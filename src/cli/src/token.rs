@@ -13,6 +13,7 @@ use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
 use crate::display;
 use crate::exit::CliError;
 use crate::list;
+use crate::output::Format;
 use crate::session::Session;
 use crate::table::{self, Align};
 use crate::values;
@@ -88,7 +89,9 @@ impl TokenAction {
                 };
                 let render = |created: CreatedToken| display::text(&created.token) + "\n";
                 session.show(api.create_token(&request), render).await?;
-                if request.prefixes.is_empty() && matches!(request.role.as_str(), "client" | "viewer") {
+                let opens_all = request.prefixes.is_empty() && matches!(role, Role::Client | Role::Viewer);
+                // Scripts often read both streams as one.
+                if opens_all && session.output.format() == Format::Table {
                     session.output.note(
                         "this token opens all files; to limit a token to a folder, create it with --prefix",
                     );

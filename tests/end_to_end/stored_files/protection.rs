@@ -766,7 +766,10 @@ async fn policy_that_hides_files_ends_only_after_a_confirmation() {
 async fn token_without_a_prefix_says_that_it_opens_all_files() {
     let network = StorageNetwork::start(2).await;
     network
-        .assert_says("token create ben --role client", 0, &["opens all files"])
+        .assert_says("token create ben --role client -o table", 0, &["opens all files"])
+        .await;
+    network
+        .assert_silent("token create eva --role client -o json")
         .await;
     network.end().await;
 }
