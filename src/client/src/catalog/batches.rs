@@ -80,7 +80,7 @@ pub(crate) async fn send_changes(
             // The other batches would fail in the same way.
             Err(error) => {
                 answers.resize_with(total, || Answer {
-                    outcome: Err(error.duplicate()),
+                    outcome: Err(for_each_file(&error)),
                     quota: None,
                     source_quota: None,
                 });
@@ -89,6 +89,20 @@ pub(crate) async fn send_changes(
         }
     }
     answers
+}
+
+/// Unlike an upload, a change such as a restore must not be repeated blindly, so its error keeps that warning.
+fn for_each_file(error: &ClientError) -> ClientError {
+    match error {
+        ClientError::UnknownOutcome {
+            attempts,
+            retry_safety,
+        } => ClientError::UnknownOutcome {
+            attempts: attempts.clone(),
+            retry_safety: retry_safety.clone(),
+        },
+        error => error.duplicate(),
+    }
 }
 
 async fn send_batch(api: &Api, request: &ChangeFilesRequest) -> Result<Vec<Answer>, ClientError> {
