@@ -240,3 +240,18 @@ async fn get_writes_everything_but_a_file_with_the_name_of_a_folder() {
     assert_eq!(network.read("out/a.old"), b"content");
     network.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn folder_with_a_clash_is_renamed_as_a_whole() {
+    let network = StorageNetwork::start(2).await;
+    network.write_text("file", "content");
+    for id in ["old/a", "old/a/b", "old/c"] {
+        network.ask(&format!("file put @file --id {id}")).await;
+    }
+    network.ask("file move -r old new").await;
+    let listed = network.rest().get("/api/v1/files").await.body;
+    let ids = listed["items"].as_array().unwrap().iter();
+    let ids: Vec<_> = ids.map(|file| file["file_id"].as_str().unwrap()).collect();
+    assert_eq!(ids, ["new/a", "new/a/b", "new/c"]);
+    network.end().await;
+}

@@ -9,12 +9,14 @@ use zephyrfs_proto::coordinator::WriteRules;
 use zephyrfs_proto::rest::{FileAction, FileChange};
 use zephyrfs_runtime::prefix::Prefix;
 
+use super::batches::ANY_NAME;
 use super::dry_run::Planned;
 use super::folders::prefix_of;
 use super::listing::{Version, Versions, When};
 use super::reencryption::Reencryption;
 use super::rules::encryption::folder_of;
 use super::rules::moves::MoveRules;
+use super::rules::names::Taken;
 use super::rules::policies::PolicyComparison;
 use crate::content::attributes::Kind;
 use crate::content::names::composed;
@@ -357,12 +359,24 @@ impl Copying<'_> {
 
     async fn run(&self, entries: Versions) -> Report {
         let mut report = Report::default();
+        // A file and a folder that share a name already stay together, or the call could never be completed.
+        let taken = Taken {
+            ids: entries.keys().cloned().collect(),
+        };
+        let (clashing, others): (Vec<_>, Vec<_>) = entries
+            .into_iter()
+            .partition(|(id, _)| taken.in_way_of(id).is_some());
         // Folders come last, so that an interrupted call leaves the source with all its attributes.
-        let (folders, files): (Vec<_>, Vec<_>) = entries
+        let (folders, files): (Vec<_>, Vec<_>) = others
             .into_iter()
             .partition(|(_, version)| version.kind == Kind::Folder);
         let mut begins_rename = self.moves && self.is_folder;
-        for entries in [files, folders] {
+        let steps = [
+            (files, WriteRules::PATHS),
+            (clashing, ANY_NAME),
+            (folders, WriteRules::PATHS),
+        ];
+        for (entries, names) in steps {
             if !report.failures.is_empty() {
                 break;
             }
@@ -379,10 +393,7 @@ impl Copying<'_> {
                     Err(error) => results.push(((id, version), Err(error))),
                 }
             }
-            let changed = self
-                .transfer
-                .change(changes, WriteRules::PATHS, self.options.dry_run)
-                .await;
+            let changed = self.transfer.change(changes, names, self.options.dry_run).await;
             begins_rename &= !changed.iter().any(Result::is_ok);
             results.extend(due.into_iter().zip(changed));
             for ((id, version), result) in results {

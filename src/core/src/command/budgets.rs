@@ -34,8 +34,14 @@ pub(super) fn measure(id: &FileId, before: &View, after: &mut View) {
 /// Returns the size of the chunks of a new version that no current file has, or only one that keeps its versions for less time.
 fn released_bytes(id: &FileId, version: &FileRow, view: &View) -> ByteSize {
     let name = id.public();
-    let successor = view.files.get(&name).map_or(&[][..], |row| &row.chunks);
-    let continued: BTreeSet<&ChunkId> = successor.iter().map(|chunk| &chunk.id).collect();
+    // The home of a moved file's chunks may be an unrelated file with equal content.
+    let new_name = version.provenance.moved_to.iter();
+    let new_name = new_name.filter(|file| view.policies.counts_later(file, id, true));
+    let successors = new_name.chain([&name]).filter_map(|file| view.files.get(file));
+    let continued: BTreeSet<&ChunkId> = successors
+        .flat_map(|row| &row.chunks)
+        .map(|chunk| &chunk.id)
+        .collect();
     bytes_of(version, view, |chunk, home| {
         // A registration releases the chunks of its predecessor later, so the file itself may still be their home.
         let other = home.filter(|home| home.is_current() && **home != name);

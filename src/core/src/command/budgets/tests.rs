@@ -123,6 +123,17 @@ fn shared_chunks_moves_and_copies_take_no_budget() {
 }
 
 #[test]
+fn move_is_free_although_another_folder_has_equal_content() {
+    let mut files = Files::with_shared_budget(1_000);
+    files.set("home/", Some(100), None);
+    files.put("other/f", &["1"]).unwrap();
+    files.put("home/a", &["1"]).unwrap();
+    files.compose("home/a".into(), "home/b", true).unwrap();
+    files.compose("home/b".into(), "home/c", true).unwrap();
+    assert_eq!(files.history("home/"), 0);
+}
+
+#[test]
 fn deletions_cannot_fill_the_network_beyond_the_shared_budget() {
     let mut files = Files::with_shared_budget(100);
     files.put("f", &["1"]).unwrap();
