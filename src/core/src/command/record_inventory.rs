@@ -25,7 +25,8 @@ use crate::view::{ReadSet, View};
 /// - A missing copy no longer counts, until the node reports it again.
 /// - An unknown chunk is kept until an operator approves its deletion: its file may be missing only because the state is
 ///   older than the chunk.
-/// - A vouched chunk without a row is garbage until its commit arrives. No older state can have had it from this upload.
+/// - A vouched chunk without a row is garbage until its commit arrives. After a restore it is unknown, because the replaced
+///   state may have had that commit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordInventory {
     /// Id of the node.
@@ -134,7 +135,7 @@ impl RecordInventory {
                 .chain(self.removed.iter().flat_map(|id| [id.clone(), id.previous()]))
                 .collect(),
             copy_nodes: true,
-            cluster: !self.missing.is_empty(),
+            cluster: !self.missing.is_empty() || !self.vouched.is_empty(),
             ..ReadSet::default()
         }
     }
@@ -155,6 +156,7 @@ impl RecordInventory {
         let mut mutations = Vec::new();
         let mut counts = InventoryCounts::default();
         let mut seen = BTreeSet::new();
+        let is_state_trusted = !view.cluster.as_ref().is_some_and(ClusterRow::needs_operator);
         for held in &self.held {
             if !seen.insert(held.chunk.clone()) {
                 continue;
@@ -166,7 +168,7 @@ impl RecordInventory {
             }
             if known.iter().all(Option::is_none) {
                 let mut row = self.quarantined_chunk(held, context);
-                if self.vouched.contains(&held.chunk) {
+                if is_state_trusted && self.vouched.contains(&held.chunk) {
                     row.index = 0;
                     row.unreferenced_since = Some(context.now);
                 }

@@ -2,7 +2,7 @@
 //!
 //! A purged version keeps its link to an earlier name, so a repeated walk takes the same way.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{FileId, Stage};
@@ -121,6 +121,18 @@ fn origin<'r>(id: &FileId, row: &'r FileRow) -> Option<&'r MovedFrom> {
 
 fn is_folder(id: &FileId) -> bool {
     id.parts().0.ends_with('/')
+}
+
+/// Removes the names inside a folder that is named itself. It sorts just before them.
+fn keep_outermost(names: &mut BTreeSet<String>) {
+    let mut last = String::new();
+    names.retain(|name| {
+        let is_inside = last.ends_with('/') && name.starts_with(&last);
+        if !is_inside {
+            last.clone_from(name);
+        }
+        !is_inside
+    });
 }
 
 /// One request's part of a purge.
@@ -353,6 +365,7 @@ impl<'w> Walk<'w> {
                 .filter(|later| !self.target.contains(&later.file));
             other_names.extend(others.map(|later| later.root));
         }
+        keep_outermost(other_names);
         self.files
             .purge_page(versions, self.dry_run, purged, self.context)
             .await
