@@ -54,11 +54,11 @@ def test_upgraded_cluster_waits_for_old_callers_and_then_encrypts_everything():
         cluster.coordinator.wait()
         cluster.binaries = BINARIES
         cluster.start_coordinator("cluster.upgrade_after=1s", *QUICK_GARBAGE)
-        assert get(RELEASE_0_19, "old").stdout == user.content("old") == second
         wait_for(lambda: cluster.command("cluster", "status")["data_version"] == 17, "the data version")
 
         def names_old_callers():
-            return any(text.count("0.19") >= 2 and "gateway" in text for text in cluster.problems().values())
+            assert get(RELEASE_0_19, "old").stdout == user.content("old") == second
+            return cluster.problems().get("old_clients", "").count("0.19") >= 2
 
         wait_for(names_old_callers, "the old callers in the status", 60)
         assert put(BINARIES, "waiting", third).returncode == 0
