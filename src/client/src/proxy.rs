@@ -20,6 +20,7 @@ pub use crate::catalog::rules::encryption::is_encrypted;
 pub use crate::catalog::rules::moves::MoveRules;
 pub use crate::catalog::rules::policies::{PolicyChange, PolicyComparison};
 pub use crate::content::budget::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
+pub use crate::content::digests::{derived_etag, first_hash};
 pub use crate::content::names::{has_other_forms, unescape};
 pub use crate::content::spool::Spool;
 pub use crate::get::id_check::IdCheck;

@@ -38,12 +38,17 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let token = Token::in_file(&args.token_file)?;
     let access = Access::new(&certificates, Some(token))?;
     let client = Client::with_access(args.endpoint.parse()?, USER_AGENT, access);
-    let files = Files::new(Arc::new(client), NodeClient::new(USER_AGENT, &certificates, None)?);
+    let files = Files::new(
+        Arc::new(client),
+        NodeClient::new(USER_AGENT, &certificates, None)?,
+    );
     match args.action {
         Action::Put => {
             let mut content = Vec::new();
             stdin().read_to_end(&mut content)?;
-            files.put_bytes(&args.id, content.into(), &PutOptions::default()).await?;
+            files
+                .put_bytes(&args.id, content.into(), &PutOptions::default())
+                .await?;
         }
         Action::Get => stdout().write_all(&files.get_bytes(&args.id).await?)?,
     }

@@ -3,6 +3,7 @@
 mod add;
 mod copy;
 mod exclude_file;
+mod in_place;
 mod input;
 mod list;
 mod producer;

@@ -44,9 +44,11 @@ enum KeyAction {
     Export(of_cluster::ExportArgs),
     /// Show which files and kept versions need which key, and until when
     Files(files::FilesArgs),
-    /// Encrypt the current files with the first key; repeat the command to complete an interrupted one
+    /// Encrypt stored files with the cluster's current keys, or with a new own key; repeat the command to complete an interrupted one
     ///
-    /// Each file is read with its old key and stored again, with the same attributes and metadata. Kept versions still need the old key.
+    /// Without --encryption-key, an operator encrypts the files and versions that are plain, or whose folder's key was replaced. They keep their times, history and links.
+    ///
+    /// With --encryption-key, each current file is read with its old own key and stored again with the first one. Kept versions still need the old key.
     Rotate(rotate::RotateArgs),
 }
 

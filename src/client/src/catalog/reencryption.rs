@@ -5,8 +5,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use tokio::sync::Semaphore;
 use zephyrfs_api_client::{Cause, ClientError, StatusCode};
 use zephyrfs_cipher::cluster_key_id_of;
@@ -15,13 +14,12 @@ use zephyrfs_proto::rest::{FileAction, FileChange, SoughtFile};
 use zephyrfs_runtime::panics::blocking;
 
 use super::batches::{ANY_NAME, change_files, find_first_files};
-use crate::content::budget::{Budget, BudgetSizes};
+use crate::content::budget::Budget;
 use crate::content::chunking::ChunkFormat;
 use crate::content::digests::{self, DIGESTS};
-use crate::content::spool::Spool;
 use crate::get::layout::Layout;
 use crate::get::reader::{ChunkOwner, Reader};
-use crate::get::to_stream::VerifiedBytes;
+use crate::get::segments::Segments;
 use crate::put::chunker::{Chunker, Schedule};
 use crate::put::content::HashedFile;
 use crate::put::options::StoreOptions;
@@ -190,7 +188,7 @@ impl<'r> Reencryption<'r> {
         let stream = StreamWriter {
             writer,
             id: id.clone(),
-            budget: content.budget.clone(),
+            budget: content.segments.budget.clone(),
             attributes: original.record.attributes,
         };
         let stored = stream.store(&mut content, Schedule::Pipe, |_| {}).await;
@@ -200,15 +198,10 @@ impl<'r> Reencryption<'r> {
     }
 
     fn read(&self, original: &Original, ending: Ending) -> Decrypted {
-        let budget = |sizes| self.budget.cloned().unwrap_or_else(|| Budget::new(sizes));
-        let size = original.layout.size;
         let reader = Reader::new(&self.files, original.owner.clone());
         let layout = Arc::clone(&original.layout);
         Decrypted {
-            stream: reader.stream(layout, 0..size, &budget(BudgetSizes::PIPE_OUTPUT)),
-            unused: Bytes::new(),
-            remaining: size,
-            budget: budget(BudgetSizes::PIPE_INPUT),
+            segments: Segments::of(&reader, layout, self.budget),
             ending,
         }
     }
@@ -249,7 +242,7 @@ impl<'r> Reencryption<'r> {
         let mut chunker = Chunker::new(Schedule::Pipe, writer.options.chunk_size, &writer.limits());
         let mut content = self.read(&original, Ending::default());
         let mut chunks = Vec::new();
-        while content.remaining > 0 {
+        while content.segments.remaining > 0 {
             let cut = chunker.next_cut();
             let segment = content.next_segment(cut.segment_size).await?;
             let key = key.clone();
@@ -267,12 +260,7 @@ impl<'r> Reencryption<'r> {
 
 /// The content of a stored file as the source of a stream.
 struct Decrypted {
-    stream: VerifiedBytes,
-    /// Bytes that the stream has yielded beyond the last segment.
-    unused: Bytes,
-    /// Number of bytes that are not in a segment yet.
-    remaining: u64,
-    budget: Budget,
+    segments: Segments,
     ending: Ending,
 }
 
@@ -284,17 +272,8 @@ impl StreamSource for Decrypted {
     }
 
     async fn next_segment(&mut self, size: u64) -> Result<Segment, ClientError> {
-        let size = size.min(self.remaining);
-        let mut content = Spool::new(&self.budget, size);
-        while content.size() < size {
-            if self.unused.is_empty() {
-                self.unused = self.stream.try_next().await?.ok_or(ClientError::Aborted)?;
-            }
-            let length = (size - content.size()).min(self.unused.len() as u64);
-            content.push(&self.unused.split_to(length as usize)).await?;
-        }
-        self.remaining -= size;
-        let ending = (self.remaining == 0).then(|| std::mem::take(&mut self.ending));
+        let content = self.segments.take(size).await?;
+        let ending = (self.segments.remaining == 0).then(|| std::mem::take(&mut self.ending));
         Ok(Segment { content, ending })
     }
 }

@@ -83,7 +83,7 @@ impl Layout {
         Self::with_key(file, is_id_opaque, key)
     }
 
-    fn with_key(
+    pub(crate) fn with_key(
         mut file: FileRecord,
         is_id_opaque: bool,
         key: Option<&EncryptionKey>,

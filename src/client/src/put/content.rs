@@ -40,6 +40,18 @@ pub(crate) struct HashedFile {
     ends: Arc<[u64]>,
 }
 
+/// Returns what the coordinator lists as `content_id` for chunks with these ids.
+pub(crate) fn content_id_of(ids: &[impl AsRef<str>]) -> String {
+    if let [only] = ids {
+        return only.as_ref().to_owned();
+    }
+    let mut hasher = blake3::Hasher::new();
+    for id in ids {
+        hasher.update(id.as_ref().as_bytes()).update(b"\n");
+    }
+    format!("chunks-{}", hasher.finalize())
+}
+
 impl HashedFile {
     /// Reads a file and hashes its chunks. It blocks.
     pub(crate) fn read(file: LocalFile, format: ChunkFormat<'_>) -> Result<Self, ClientError> {
@@ -79,6 +91,36 @@ impl HashedFile {
         };
         let content = chunking::of_segment(&file.path, content.reader(), file.size, format, stream)?;
         Ok(Self::new(file, content, None, format.key))
+    }
+
+    /// Like [`Self::of_segment`], for encrypted chunks with these sizes of content.
+    pub(crate) fn of_chunks(
+        id: &str,
+        content: &Spool,
+        sizes: &[u64],
+        key: &EncryptionKey,
+    ) -> Result<Self, ClientError> {
+        let file = LocalFile {
+            path: id.into(),
+            source: Source::Memory(Bytes::new()),
+            id: Some(id.to_owned()),
+            size: content.size(),
+        };
+        let mut reader = content.reader();
+        let mut chunks = Vec::new();
+        for &size in sizes {
+            let piece = io::Read::take(&mut reader, size);
+            chunks.extend(
+                chunking::of_reader(&file.path, piece, size, ChunkFormat::fixed(size, Some(key)))?.chunks,
+            );
+        }
+        let content = ChunkedFile {
+            size: file.size,
+            // The hash of an encrypted file is made from its chunks, not from its content.
+            hash: blake3::Hash::from_bytes([0; 32]),
+            chunks,
+        };
+        Ok(Self::new(file, content, None, Some(key)))
     }
 
     /// Returns the same content in smaller chunks.
@@ -151,14 +193,9 @@ impl HashedFile {
 
     /// Returns what the coordinator lists as `content_id`.
     pub(crate) fn content_id(&self) -> String {
-        if let [only] = &*self.chunks {
-            return only.hash.to_string();
-        }
-        let mut hasher = blake3::Hasher::new();
-        for chunk in self.chunks.iter() {
-            hasher.update(chunk.hash.to_hex().as_bytes()).update(b"\n");
-        }
-        format!("chunks-{}", hasher.finalize())
+        content_id_of(&Vec::from_iter(
+            self.chunks.iter().map(|chunk| chunk.hash.to_hex()),
+        ))
     }
 
     pub(crate) fn kind(&self) -> Kind {

@@ -30,6 +30,8 @@ pub(crate) struct Writer {
     pub(crate) rules: Option<WriteRules>,
     /// The hash that the file must have when the write begins. Empty if it must not exist.
     pub(crate) current_hash: Option<String>,
+    /// The content takes the place of stored content, so no quota applies. Only operators may say so.
+    pub(crate) is_in_place: bool,
     /// Set by the first response of the coordinator. The size of a chunk is its stored size.
     limits: OnceLock<UploadLimits>,
     /// Nodes forward this writer's chunks, which they do only for a recorded upload.
@@ -74,6 +76,7 @@ impl Writer {
             compares_keys,
             rules: None,
             current_hash: None,
+            is_in_place: false,
             limits: OnceLock::new(),
             forwards: AtomicBool::new(false),
             notices: Mutex::default(),

@@ -239,11 +239,9 @@ impl Digests {
 
     /// Returns digests for a file that no gateway has written. Its ETag changes whenever its hash does.
     fn derive(file_hash: &str, size: u64) -> Self {
-        let hash = blake3::hash(file_hash.as_bytes()).to_hex();
         Self {
             size,
-            // This is the form of a multipart upload's ETag, so S3 clients do not take it for an MD5 hash.
-            etag: format!("{}-1", &hash[..32]),
+            etag: zephyrfs_client::proxy::derived_etag(file_hash),
             checksum: None,
         }
     }
