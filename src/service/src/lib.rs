@@ -69,7 +69,7 @@ pub mod jobs {
     pub use crate::base::{Job, JobError, Jobs};
     pub use crate::cluster::{Housekeeping, Releases};
     pub use crate::files::{PolicyChanges, Retention};
-    pub use crate::health::{HistorySurvey, WidePrefixes};
+    pub use crate::health::{HistorySurvey, PlainSurvey, WidePrefixes};
     pub use crate::nodes::Expiry;
     pub use crate::repair::{RepairRounds, RestartedNodes};
 }

@@ -9,8 +9,8 @@ use zephyrfs_core::units::Timestamp;
 use crate::backups::{BackupSettings, Backups, NodeBackups};
 use crate::base::{Base, IdSource, Limits, Settings};
 use crate::jobs::{
-    Expiry, HistorySurvey, Housekeeping, Jobs, PolicyChanges, Releases, RepairRounds, RestartedNodes,
-    Retention, WidePrefixes,
+    Expiry, HistorySurvey, Housekeeping, Jobs, PlainSurvey, PolicyChanges, Releases, RepairRounds,
+    RestartedNodes, Retention, WidePrefixes,
 };
 use crate::placement::Placer;
 use crate::{
@@ -93,6 +93,7 @@ impl Service {
         jobs.start(PolicyChanges::new(Arc::clone(&self.files)));
         jobs.start(WidePrefixes::new(Arc::clone(&self.health)));
         jobs.start(HistorySurvey::new(Arc::clone(&self.health)));
+        jobs.start(PlainSurvey::new(Arc::clone(&self.health)));
         jobs.start(RestartedNodes::new(Arc::clone(&self.repair)));
         jobs.start(RepairRounds::new(Arc::clone(&self.repair)));
         jobs.start(Housekeeping::new(

@@ -4,6 +4,7 @@ mod facts;
 mod files;
 mod history;
 mod neighbours;
+mod plain;
 mod summary;
 mod tickets;
 mod why;
@@ -25,6 +26,7 @@ use crate::watch::Watches;
 pub use files::FileHealth;
 pub use history::HistorySurvey;
 pub use neighbours::WidePrefixes;
+pub use plain::PlainSurvey;
 pub use summary::{DataSummary, RepairStatus};
 pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyCopy};
 

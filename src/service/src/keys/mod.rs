@@ -66,7 +66,7 @@ impl Keys {
         self.base.configured.is_enforced || self.is_encrypting()
     }
 
-    fn is_encrypting(&self) -> bool {
+    pub(crate) fn is_encrypting(&self) -> bool {
         matches!(*self.facts.read(), KeyFacts::Encrypting { .. })
     }
 

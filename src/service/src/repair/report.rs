@@ -186,6 +186,10 @@ impl RepairState {
         self.lock().report.history = history;
     }
 
+    pub(super) fn set_plain(&self, plain: PlainFacts) {
+        self.lock().report.plain = plain;
+    }
+
     /// Stores whether a policy asks for shards.
     pub(super) fn set_has_coding_policy(&self, has_any: bool) {
         self.lock().has_coding_policy = has_any;
