@@ -37,7 +37,9 @@ class InitializedCluster(Deployment):
         self.environment["COORDINATOR_ENDPOINT"] = self.endpoint
 
     def start_coordinator(self, *settings):
-        self.coordinator = self.serve("cluster.listen_address=127.0.0.1", *settings, wrapper=("env", "-C", str(self.folder)))
+        self.coordinator = self.serve(
+            "cluster.listen_address=127.0.0.1", *settings, wrapper=("env", "-C", str(self.folder))
+        )
 
     def token_file(self, user):
         path = self.root / f"{user.folder[:-1]}.token"
@@ -67,7 +69,7 @@ class InitializedCluster(Deployment):
         return {problem["kind"]: json.dumps(problem) for problem in json.loads(shown)["problems"]}
 
     def files_with(self, *needles):
-        """Returns the files of the nodes, the coordinator and the gateways, and the logs, that contain one of the texts."""
+        """Returns the files of the nodes and the coordinator, and the logs, that contain one of the texts."""
         found = []
         for path in [*self.root.glob("store-*/**/*"), *self.folder.rglob("*"), *self.root.glob("*.log")]:
             # Nodes delete files meanwhile.

@@ -125,7 +125,7 @@ class Site:
         result = self.network.command("key", "rotate", *options)
         return result["files"], result["versions"]
 
-    def keys(self, *path):
+    def key_uses(self, *path):
         rows = self.network.command("key", "files", *path)["keys"]
         return {row["key_id"]: (row["files"], row["versions"]) for row in rows}
 
@@ -177,10 +177,10 @@ def test_files_keep_their_history_times_links_and_etags_whatever_their_quota(sit
     assert [site.get("box/history", at=moment) for moment in moments] == contents
     assert site.get("box/history") == contents[0]
     assert [requests.get(site.gateway.http + link).content for link in links] == [contents[2]] * 2
-    assert site.keys("box") == {"cluster": (3, 2)}
-    assert site.keys()[None] == (1, 0)
+    assert site.key_uses("box") == {"cluster": (3, 2)}
+    assert site.key_uses()[None] == (1, 0)
     assert site.rotate("legacy", "--include-plain") == (1, 0)
-    assert None not in site.keys()
+    assert None not in site.key_uses()
     assert site.put("new-name/moved", contents[2])["sent"] == 0
 
     network.command("key", "replace", "box")
@@ -201,7 +201,7 @@ def test_interrupted_run_is_completed_and_concurrent_writes_are_kept(site):
     site.begin()
 
     interrupted = network.start("coordinator", "key", "rotate", *network.operator)
-    wait_for(lambda: "cluster" in site.keys("many"), "the first file", pause=0)
+    wait_for(lambda: "cluster" in site.key_uses("many"), "the first file", pause=0)
     interrupted.kill()
     with ThreadPoolExecutor() as pool:
         rotation = pool.submit(site.rotate)
@@ -211,7 +211,7 @@ def test_interrupted_run_is_completed_and_concurrent_writes_are_kept(site):
             contents[name] = os.urandom(100)
             site.http("PUT", f"/files/many/{name}", data=contents[name]).raise_for_status()
         rotation.result()
-    assert list(site.keys("many")) == ["cluster"]
+    assert list(site.key_uses("many")) == ["cluster"]
     network.command("file", "get", "many", "--to=copy")
     assert {path.name: path.read_bytes() for path in (network.root / "copy").iterdir()} == contents
 
