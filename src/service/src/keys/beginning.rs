@@ -34,7 +34,7 @@ impl Keys {
         }
     }
 
-    /// Begins to encrypt, whoever still calls.
+    /// Begins to encrypt, even if old programs still call.
     ///
     /// # Errors
     /// [`ServiceError`]; `ClusterRefused` if the cluster cannot keep keys.

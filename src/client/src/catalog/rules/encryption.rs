@@ -1,7 +1,7 @@
 //! A writer without a key does not replace an encrypted file, exchange it for plain ones, or add plain ones beside it, because the key
 //! was probably forgotten. A writer that has only other keys has probably named the wrong file: one who changes a key has both.
 //!
-//! All this is about users' own keys. Nobody can forget a key of the cluster, so a file under one counts as plain.
+//! All this is about users' own keys. A key of the cluster cannot be forgotten, so a file under one counts as plain.
 
 use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_cipher::own_key_id_of;
