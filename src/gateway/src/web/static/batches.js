@@ -160,7 +160,9 @@ export async function changeAll([doing, did], entries, changeOf, undo) {
         }
       }
       advance(done.length, entries.length);
-      const isHopeless = errors.some((error) => error instanceof Refusal && (error.isTemporary || error.status === 401));
+      const isHopeless = errors.some(
+        (error) => error instanceof Refusal && (error.isTemporary || error.status === 401),
+      );
       if (signal.aborted || isHopeless) return;
     }
   });
