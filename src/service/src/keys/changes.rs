@@ -32,16 +32,18 @@ fn forbidden<T>(name: &str, context: &RequestContext) -> Result<T, ServiceError>
     Err(ServiceError::Forbidden { reason })
 }
 
+fn require_folder(name: &str, context: &RequestContext) -> Result<(), ServiceError> {
+    if Rights::of(context.scope.identity(), Permission::DeleteFiles).cover_folder(name) {
+        return Ok(());
+    }
+    forbidden(name, context)
+}
+
 impl Keys {
-    /// Validates a top-level name, and checks that the caller has all rights on its folder.
-    fn own_name(&self, field: &str, name: String, context: &RequestContext) -> Result<String, ServiceError> {
+    fn top_level_name(&self, field: &str, name: String) -> Result<String, ServiceError> {
         let name: String = validate::id(&self.base.limits.for_files(), field, name)?;
         if key_folder_of(&format!("{name}/")) != name {
             return validate::invalid(field, "must be a top-level name, without a slash at its end");
-        }
-        let rights = Rights::of(context.scope.identity(), Permission::DeleteFiles);
-        if self.are_relevant() && !rights.cover_folder(&name) {
-            return forbidden(&name, context);
         }
         Ok(name)
     }
@@ -51,7 +53,7 @@ impl Keys {
     /// # Errors
     /// [`ServiceError`]; `ClusterRefused` if the cluster stores plain content.
     pub async fn replace(&self, folder: String, context: &RequestContext) -> Result<At<()>, ServiceError> {
-        let name = self.own_name("folder", folder, context)?;
+        let name = self.top_level_name("folder", folder)?;
         let reading = self
             .keyring(&[].into(), Freshness::default(), context.deadline)
             .await?;
@@ -61,6 +63,7 @@ impl Keys {
                     .to_owned(),
             );
         };
+        require_folder(&name, context)?;
         let change = KeyChange::Replace {
             folder: keyring.first_keys(&name),
             new: keyring.new_key(),
@@ -80,8 +83,8 @@ impl Keys {
         to: String,
         context: &RequestContext,
     ) -> Result<At<()>, ServiceError> {
-        let from = self.own_name("from", from, context)?;
-        let to = self.own_name("to", to, context)?;
+        let from = self.top_level_name("from", from)?;
+        let to = self.top_level_name("to", to)?;
         let At { index, value } = self
             .keyring(&[].into(), Freshness::default(), context.deadline)
             .await?;
@@ -89,6 +92,8 @@ impl Keys {
         let Some(mut keyring) = value.filter(|_| from != to) else {
             return unchanged;
         };
+        require_folder(&from, context)?;
+        require_folder(&to, context)?;
         if from == SEAL_PREFIX || to == SEAL_PREFIX {
             return refusal("the files without a name keep their key".to_owned());
         }

@@ -36,14 +36,16 @@ fn assert_hidden(path: &Path, secrets: &[Vec<u8>]) {
         return entries.for_each(|entry| assert_hidden(&entry.unwrap().path(), secrets));
     }
     let content = std::fs::read(path).unwrap();
-    for secret in secrets {
-        for form in [secret, hex(secret).as_bytes()] {
-            let mut parts = content.windows(form.len());
-            assert!(
-                !parts.any(|part| part[0] == form[0] && part == form),
-                "{}",
-                path.display()
-            );
+    // Most of a new database is zeros.
+    for block in content
+        .chunk_by(|one, next| (*one, *next) != (0, 0))
+        .filter(|block| block.len() > 1)
+    {
+        for secret in secrets {
+            for form in [secret, hex(secret).as_bytes()] {
+                let mut parts = block.windows(form.len());
+                assert!(!parts.any(|part| part == form), "{}", path.display());
+            }
         }
     }
 }
@@ -211,7 +213,7 @@ async fn replica_with_only_wrong_keys_refuses_and_overwrites_nothing() {
     site.shell
         .ask(&format!(
             "cp -r {folder} right; sed -i '/node_ca/d' {folder}/config.yaml
-             rm cluster/ca/{name}.crt; coordinator cert replica {name} --dir cluster/ca
+             rm cluster/ca/{name}.crt; coordinator cert replica {name} --host 127.0.0.1 --dir cluster/ca
              cp cluster/ca/{name}.crt cluster/ca/{name}.key {folder}"
         ))
         .await;
