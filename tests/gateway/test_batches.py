@@ -66,7 +66,7 @@ class Site:
 
     @contextlib.contextmanager
     def costs(self, limit):
-        """Limits the calls of a block, and its statements about files. The other statements are those of background jobs."""
+        """Limits the calls of a block, and its statements about files. The others are those of background jobs."""
         calls = self.calls()
         start = self.log.stat().st_size
         yield

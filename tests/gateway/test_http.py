@@ -168,7 +168,7 @@ def test_no_route_gives_a_file_and_a_folder_one_name(gateway, s3, bucket):
     assert [put("file/a"), put("file/a/b/c"), put("file/", b""), put("folder")] == [409] * 4
     assert [restore("was-file"), restore("was-folder/a")] == [409, 409]
     assert [move("file.txt", name).status_code for name in ("file/a", "folder")] == [409, 409]
-    assert f"{bucket}/file is a file" in move("file.txt", "file/a").json()["details"]
+    assert f"{bucket}/file is a stored file" in move("file.txt", "file/a").json()["details"]
     assert move("file.txt", "file.txt/a").ok
 
     # A clash that S3 has made blocks neither side, and can be resolved.
