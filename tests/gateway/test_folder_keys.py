@@ -218,12 +218,14 @@ def test_repeated_move_deletes_the_sources_that_have_arrived(shell):
     assert shell.fetch(f"{shell.b}/tree") == content
 
 
-def test_refused_rename_leaves_the_keys_with_the_folder(shell):
-    content = shell.tree("tree")
+def test_rename_that_exceeds_a_quota_leaves_the_keys_with_the_folder(shell):
+    # Each file fits by itself.
+    content = shell.write("tree/one", os.urandom(700_000))
+    shell.write("tree/two", content)
     shell.file(f"put tree --id {shell.a}")
     shell.network.command("policy", "set", f"{shell.b}/", "--quota=1MiB")
     assert "quota" in shell.refusal(f"file move -r {shell.a} {shell.b}")
-    assert shell.limited_to(shell.a).read(f"{shell.a}/large") == content["large"]
+    assert list(shell.limited_to(shell.a).fetch(shell.a).values()) == [content]
 
 
 def test_interrupted_rename_is_completed_without_a_transfer(shell):

@@ -16,6 +16,7 @@ use zephyrfs_proto::rest::FileChange;
 use zephyrfs_tls::Credentials;
 
 pub use crate::catalog::batches::{ANY_NAME, change_files, find_first_files};
+use crate::catalog::dry_run::Planned;
 pub use crate::catalog::rules::encryption::is_encrypted;
 pub use crate::catalog::rules::moves::MoveRules;
 pub use crate::catalog::rules::policies::{PolicyChange, PolicyComparison};
@@ -228,7 +229,14 @@ impl Caller {
         budget: &Budget,
     ) -> Vec<Result<Outcome, ClientError>> {
         let transfer = Transfer::new(&self.files);
-        Box::pin(transfer.make_changes(changes, names, Some(budget))).await
+        // The sizes are unknown here, so the coordinator judges the quota of each file by itself.
+        let plan = |change| Planned {
+            change,
+            size: 0,
+            expected: Outcome::New,
+        };
+        let planned = changes.into_iter().map(plan).collect();
+        Box::pin(transfer.make_changes(planned, names, Some(budget))).await
     }
 
     /// Prepares to write a file, or the entry of a folder. The writer gets its key by itself.

@@ -45,10 +45,10 @@ impl Transfer {
         names: &str,
         dry_run: bool,
     ) -> Vec<Result<Outcome, ClientError>> {
-        let changes = planned.iter().map(|planned| planned.change.clone()).collect();
         if !dry_run {
-            return Box::pin(self.make_changes(changes, names, None)).await;
+            return Box::pin(self.make_changes(planned, names, None)).await;
         }
+        let changes = planned.iter().map(|planned| planned.change.clone()).collect();
         let answers = send_changes(&self.api, changes, names, true).await;
         let result = |(planned, answer): (Planned, Answer)| self.add_up(&planned, answer);
         planned.into_iter().zip(answers).map(result).collect()
@@ -57,13 +57,14 @@ impl Transfer {
     /// Makes changes, and takes care of the keys of files that go to another top-level name. `budget` is that of a proxy.
     pub(crate) async fn make_changes(
         &self,
-        changes: Vec<FileChange>,
+        planned: Vec<Planned>,
         names: &str,
         budget: Option<&Budget>,
     ) -> Vec<Result<Outcome, ClientError>> {
-        if let Err(error) = self.hand_over_keys(&changes, names).await {
-            return changes.iter().map(|_| Err(error.duplicate())).collect();
+        if let Err(error) = self.hand_over_keys(&planned, names).await {
+            return planned.iter().map(|_| Err(error.duplicate())).collect();
         }
+        let changes: Vec<_> = planned.into_iter().map(|planned| planned.change).collect();
         let mut results = change_files(&self.api, changes.clone(), names).await;
         let reencryption = Reencryption::new(self, budget);
         reencryption.complete(&changes, names, &mut results).await;
@@ -71,7 +72,7 @@ impl Transfer {
     }
 
     /// Judges the quota of a change together with those before it.
-    fn add_up(&self, planned: &Planned, answer: Answer) -> Result<Outcome, ClientError> {
+    pub(super) fn add_up(&self, planned: &Planned, answer: Answer) -> Result<Outcome, ClientError> {
         match answer.outcome {
             // The real run encrypts the file again.
             refused if needs_other_key(&refused) => {}

@@ -5,6 +5,7 @@ use zephyrfs_cipher::key_folder_of;
 use zephyrfs_proto::rest::{FileChange, RenameKeysRequest};
 
 use super::batches::send_changes;
+use super::dry_run::Planned;
 use super::reencryption::needs_other_key;
 use crate::transfer::Transfer;
 
@@ -26,24 +27,23 @@ impl Transfer {
     ///
     /// It comes before the first move, because the new name must still be empty. And it comes after a dry run, because the users of the
     /// old name could not read the files that stay there.
-    pub(crate) async fn hand_over_keys(
-        &self,
-        changes: &[FileChange],
-        names: &str,
-    ) -> Result<(), ClientError> {
+    pub(crate) async fn hand_over_keys(&self, planned: &[Planned], names: &str) -> Result<(), ClientError> {
         if !self.files.may_get_keys() {
             return Ok(());
         }
         let mut renames = Vec::new();
-        for rename in changes.iter().filter_map(renamed_names) {
+        for rename in planned
+            .iter()
+            .filter_map(|planned| renamed_names(&planned.change))
+        {
             if !renames.contains(&rename) {
                 renames.push(rename);
             }
         }
         for rename in renames {
-            let is_moved = |change: &&FileChange| key_folder_of(&change.source_id) == rename.from;
-            let moves = changes.iter().filter(is_moved).cloned().collect();
-            if self.lack_only_keys(moves, names).await {
+            let mut moves: Vec<&Planned> = planned.iter().collect();
+            moves.retain(|planned| key_folder_of(&planned.change.source_id) == rename.from);
+            if self.lack_only_keys(&moves, names).await {
                 self.rename_keys(&rename).await?;
             }
         }
@@ -51,10 +51,13 @@ impl Transfer {
     }
 
     /// Returns true if the coordinator objects to some of the moves, and only because of their keys.
-    async fn lack_only_keys(&self, moves: Vec<FileChange>, names: &str) -> bool {
-        let answers = send_changes(&self.api, moves, names, true).await;
-        let mut refusals = answers.iter().filter(|answer| answer.outcome.is_err()).peekable();
-        refusals.peek().is_some() && refusals.all(|answer| needs_other_key(&answer.outcome))
+    async fn lack_only_keys(&self, moves: &[&Planned], names: &str) -> bool {
+        let changes = moves.iter().map(|planned| planned.change.clone()).collect();
+        let answers = send_changes(&self.api, changes, names, true).await;
+        let lacks_keys = answers.iter().any(|answer| needs_other_key(&answer.outcome));
+        let rehearsal = Self::new(&self.files);
+        let mut answered = moves.iter().zip(answers);
+        lacks_keys && answered.all(|(planned, answer)| rehearsal.add_up(planned, answer).is_ok())
     }
 
     async fn rename_keys(&self, rename: &RenameKeysRequest) -> Result<(), ClientError> {

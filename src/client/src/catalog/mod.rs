@@ -3,7 +3,7 @@
 
 pub(crate) mod batches;
 pub(crate) mod copy;
-mod dry_run;
+pub(crate) mod dry_run;
 pub(crate) mod folders;
 pub(crate) mod history;
 mod key_handover;
