@@ -336,7 +336,7 @@ def test_token_for_part_of_a_folder_comes_with_a_warning(network):
     def notes(prefix):
         command = [BINARIES / "coordinator", "token", "create", "x", "--role=client", f"--prefix={prefix}"]
         options = {"cwd": network.root, "env": network.environment, "capture_output": True, "text": True}
-        return subprocess.run([*command, *network.operator], check=True, **options).stderr
+        return subprocess.run([*command, "--output=table", *network.operator], check=True, **options).stderr
 
     assert "the key of all of family" in notes("family/ben")
     assert notes("family/") == ""

@@ -89,9 +89,11 @@ impl TokenAction {
                 };
                 let render = |created: CreatedToken| display::text(&created.token) + "\n";
                 session.show(api.create_token(&request), render).await?;
-                let opens_all = request.prefixes.is_empty() && matches!(role, Role::Client | Role::Viewer);
                 // Scripts often read both streams as one.
-                if opens_all && session.output.format() == Format::Table {
+                if session.output.format() != Format::Table {
+                    return Ok(());
+                }
+                if request.prefixes.is_empty() && matches!(role, Role::Client | Role::Viewer) {
                     session.output.note(
                         "this token opens all files; to limit a token to a folder, create it with --prefix",
                     );
