@@ -39,7 +39,7 @@ fn released_bytes(id: &FileId, version: &FileRow, view: &View) -> ByteSize {
     let new_name = new_name.filter(|file| view.policies.counts_later(file, id, true));
     let successors = new_name.chain([&name]).filter_map(|file| view.files.get(file));
     let continued: BTreeSet<&ChunkId> = successors
-        .flat_map(|row| &row.chunks)
+        .flat_map(|row| row.chunks.iter())
         .map(|chunk| &chunk.id)
         .collect();
     bytes_of(version, view, |chunk, home| {
