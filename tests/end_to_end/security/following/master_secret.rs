@@ -62,7 +62,7 @@ impl Site {
         site.until_succeeds(&put("a/f")).await;
         site.until_succeeds(&put("old/f")).await;
         site.shell
-            .ask("coordinator key replace a; coordinator file move old/ b/")
+            .ask("coordinator key replace a; coordinator file move -r old/ b/")
             .await;
         site.until_succeeds(&put("a/g")).await;
         assert!(!is_in(&store.disk(0), CONTENT).await);
