@@ -491,9 +491,6 @@ golden!(rejections, "rejection", Rejection {
         used: ByteSize::new(2),
         growth: ByteSize::new(4),
     },
-    Rejection::KeysUnchanged { .. } => Rejection::KeysUnchanged { reason: "r".into() },
-    Rejection::OtherFolderKey { .. } => Rejection::OtherFolderKey { file: "f".into() },
-    Rejection::StaleKey { .. } => Rejection::StaleKey { file: "f".into() },
     Rejection::QuotaPending { .. } => Rejection::QuotaPending { prefix: "p".to_owned() },
     Rejection::PolicyNotFound { .. } => Rejection::PolicyNotFound { prefix: "p".to_owned() },
     Rejection::TooManyPolicies => Rejection::TooManyPolicies,
@@ -516,6 +513,9 @@ golden!(rejections, "rejection", Rejection {
         room: ByteSize::new(2),
         growth: ByteSize::new(4),
     },
+    Rejection::KeysUnchanged { .. } => Rejection::KeysUnchanged { reason: "r".into() },
+    Rejection::OtherFolderKey { .. } => Rejection::OtherFolderKey { file: "f".into() },
+    Rejection::StaleKey { .. } => Rejection::StaleKey { file: "f".into() },
 });
 
 #[test]
