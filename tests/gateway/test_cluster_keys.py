@@ -262,7 +262,8 @@ def test_public_files_need_the_credential_of_the_gateway(network, s3, bucket):
         gateway = network.add_gateway(*options)
         for url in (f"{gateway.s3}/{bucket}", f"{gateway.http}/files/{bucket}"):
             response = requests.get(f"{url}/site/a")
-            assert (response.content, response.headers["ETag"]) == (b"stored earlier", etag_of(b"stored earlier"))
+            assert response.content == b"stored earlier", network.logged("gateway", "A public file cannot be decrypted")
+            assert response.headers["ETag"] == etag_of(b"stored earlier")
             assert requests.get(f"{url}/private").status_code in (401, 403)
 
     credential = network.root / "certs/gateway-credential.crt"
