@@ -42,7 +42,7 @@ class Deployment(Launcher):
             for command in ("ca", "node-ca", "client operator --role operator", "gateway gateway --host 127.0.0.1"):
                 self.run("coordinator", "cert", *command.split())
             # Gateways find this credential beside the CA's certificate.
-            self.run("coordinator", "cert", "gateway", "gateway-credential")
+            self.run("coordinator", "cert", "client", "gateway-credential", "--role=gateway")
             self.run("coordinator", "key", "create", "recovery.key")
             self.operator = [f"--ca-file={self.ca}", "--cert-file=certs/operator.crt", "--key-file=certs/operator.key"]
         # The ports are fixed, so that callers find a replica again after its restart.

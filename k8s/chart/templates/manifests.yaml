@@ -113,7 +113,7 @@ scripts/check-manifests compares the result with that of kustomize.
 {{- /* Certificates that cert-manager issues in addition to that of the coordinators. */ -}}
 {{- $identities := list -}}
 {{- if ($values.gateway).enabled -}}
-{{- $identities = append $identities (dict "name" "gateway-credential" "role" "gateway" "secret" "gateway-credential") -}}
+{{- $identities = append $identities (dict "name" "gateway-credential" "role" "gateway-credential" "secret" "gateway-credential") -}}
 {{- end -}}
 
 {{- if $values.storageNodes.enabled -}}

@@ -139,7 +139,7 @@ def gateway_problems(objects: dict[str, Any]) -> Iterator[str]:
         yield "a gateway is killed before its transfers may finish"
     issued = objects.get("Certificate gateway-credential", {}).get("spec", {})
     is_mounted = "gateway-credential.crt" in json.dumps(pod["volumes"])
-    has_credential = is_mounted and issued.get("subject") == {"organizations": ["zephyrfs:gateway"]}
+    has_credential = is_mounted and issued.get("subject") == {"organizations": ["zephyrfs:gateway-credential"]}
     if "Certificate coordinator" in objects and not has_credential:
         yield "the gateways have no credential, so they cannot decrypt public files"
     budget = objects.get("PodDisruptionBudget gateway")

@@ -11,7 +11,8 @@ use zephyrfs_proto::rest::{RevokeCertificateRequest, Success};
 use zephyrfs_runtime::prefix;
 use zephyrfs_runtime::text;
 use zephyrfs_tls::{
-    Authority, Grant, Issued, REPLICA, Request, Role, TlsError, read_certificates, write_whole,
+    Authority, GATEWAY_CREDENTIAL, Grant, Issued, REPLICA, Request, Role, TlsError, read_certificates,
+    write_whole,
 };
 
 use crate::arguments::ClientArgs;
@@ -75,7 +76,7 @@ enum NewCertificate {
         #[command(flatten)]
         options: IssueArgs,
     },
-    /// Create a certificate with which a gateway serves HTTPS. As its --credential, it permits only getting the keys of public files
+    /// Create a certificate with which a gateway serves HTTPS. It has no permissions
     Gateway {
         /// Name of the gateway
         #[arg(value_parser = values::id)]
@@ -287,7 +288,8 @@ fn client_role(
     output: &mut Output<'_>,
 ) -> Result<String, CliError> {
     let old = old.map_or(Ok(Role::Client.into()), |old| {
-        Grant::parse(old).ok_or_else(|| other_kind(old))
+        let grant = Grant::in_certificate(old).filter(|_| old != REPLICA);
+        grant.ok_or_else(|| other_kind(old))
     })?;
     let problem = if prefixes.is_some() {
         "--prefix needs the role viewer or client"
@@ -298,15 +300,6 @@ fn client_role(
         role: role.unwrap_or(old.role),
         prefixes: prefixes.unwrap_or(old.prefixes),
     };
-    if grant.role == Role::Gateway {
-        return Err(match role {
-            None => other_kind(Role::Gateway.as_str()),
-            Some(_) => CliError::Rejected(
-                "only tokens have the role gateway; run `coordinator token create NAME --role gateway`"
-                    .to_owned(),
-            ),
-        });
-    }
     if !grant.prefixes.is_empty() && !grant.role.takes_prefixes() {
         return Err(CliError::Rejected(problem.to_owned()));
     }
@@ -314,6 +307,9 @@ fn client_role(
         output.note(&display::escaped(&format!(
             "like the old certificate, this one covers all ids that start with {start}; add --prefix to limit it to the folder"
         )));
+    }
+    if grant.role == Role::Gateway {
+        return Ok(GATEWAY_CREDENTIAL.to_owned());
     }
     Ok(grant.to_string())
 }

@@ -109,6 +109,9 @@ impl Permission {
     }
 }
 
+/// The name of [`Role::Gateway`] in a certificate.
+pub const GATEWAY_CREDENTIAL: &str = "gateway-credential";
+
 impl Role {
     const ALL: [Self; 5] = [
         Self::Viewer,
@@ -195,10 +198,12 @@ impl Grant {
 
     /// Like [`Self::parse`], for a certificate. A replica can propose every change anyway, so it counts as an operator.
     ///
-    /// The role `gateway` is for tokens only. In a certificate, it marks one that serves HTTPS, and permits nothing.
+    /// In a certificate, `gateway` marks one that serves HTTPS, and permits nothing. That role is written as [`GATEWAY_CREDENTIAL`].
     pub fn in_certificate(text: &str) -> Option<Self> {
         if text == REPLICA {
             Some(Role::Operator.into())
+        } else if text == GATEWAY_CREDENTIAL {
+            Some(Role::Gateway.into())
         } else {
             Self::parse(text).filter(|grant| grant.role != Role::Gateway)
         }

@@ -9,7 +9,7 @@ use clap::Args;
 use zephyrfs_client::{CredentialArgs, EncryptionKey, read_key};
 use zephyrfs_runtime::text;
 use zephyrfs_tls::joined::NodeAuthority;
-use zephyrfs_tls::{Issued, REPLICA, Request, Role, write_whole};
+use zephyrfs_tls::{GATEWAY_CREDENTIAL, Issued, REPLICA, Request, Role, write_whole};
 
 use super::layout::{Host, Layout};
 use crate::cert::{Issuer, cannot_write};
@@ -183,7 +183,7 @@ impl ClusterFolder {
     pub(super) fn create_gateway_credential(&self) -> Result<(), CliError> {
         let request = Request {
             name: GATEWAY.to_owned(),
-            role: Role::Gateway.as_str().to_owned(),
+            role: GATEWAY_CREDENTIAL.to_owned(),
             hosts: Vec::new(),
             valid_for: YEAR * 10,
         };
