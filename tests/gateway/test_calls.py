@@ -67,7 +67,7 @@ def test_gateway_stores_with_two_calls_and_reads_with_one(network, gateway, call
     s3 = s3_client(gateway, network.access_key(token))
     key, content = f"a/{os.urandom(8).hex()}", os.urandom(1000)
     url = f"{gateway.http}/files/teams/{key}"
-    # Only the first request to a top-level folder fetches its key, whoever sends it.
+    # Only the first request to a top-level folder fetches its key, for all callers.
     requests.put(f"{url}-first", b"x", headers={"Authorization": f"Bearer {network.token('client')}"})
     with calls(BEGIN, "POST /api/v1/compositions"):
         assert requests.put(url, b"first", headers=headers | {"If-None-Match": "*"}).status_code == 201
