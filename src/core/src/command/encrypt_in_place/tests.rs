@@ -20,16 +20,36 @@ fn store(world: &mut World, content: &str) {
     world.apply(report).unwrap();
 }
 
-/// Writes 100 plain bytes to the file `d/f`.
+/// Uploads 100 plain bytes to the file `d/f`.
 fn put(world: &mut World, content: &str) {
     world.advance(Millis::new(1));
-    let file = NewFile::new("d/f", [chunk_id(content)]).on(["n1"]).with(|file| {
-        file.size = ByteSize::new(100);
-        file.owner = None;
-        file.keep_for = KEEP;
-    });
-    world.apply(file).unwrap();
+    let upload = FileId::from("d/f").staged(Stage::Upload, "0");
+    let file = NewFile::new(upload.as_str(), [chunk_id(content)]).with(|file| file.size = ByteSize::new(100));
+    world.apply(beginning(file, None)).unwrap();
     store(world, content);
+    commit(world, upload, "d/f".into());
+}
+
+fn beginning(file: NewFile, metadata: Option<Metadata>) -> Command {
+    let Command::RegisterFile(registration) = file.on(["n1"]).into() else {
+        unreachable!()
+    };
+    Command::BeginUpload(BeginUpload {
+        registration,
+        attributes: None,
+        avoid: Vec::new(),
+        copies: 1,
+        metadata: metadata.map(Box::new),
+    })
+}
+
+fn commit(world: &mut World, upload: FileId, target: FileId) {
+    let composition = ComposeFile {
+        removes_sources: true,
+        copies: 1,
+        ..ComposeFile::new(vec![Source::new(upload)], target, KEEP)
+    };
+    world.apply(Command::ComposeFile(composition)).unwrap();
 }
 
 /// Begins an upload of encrypted content.
@@ -39,20 +59,11 @@ fn begin(world: &mut World, upload: &FileId, content: &str, size: u64) -> Result
         file.hash = SEAL.into();
         file.chunks[0].size = ByteSize::new(size + 16);
     });
-    let Command::RegisterFile(registration) = file.on(["n1"]).into() else {
-        unreachable!()
-    };
     let metadata = Metadata {
         values: [(Metadata::DIGESTS.to_owned(), "sealed".to_owned())].into(),
         ..Metadata::default()
     };
-    world.apply(Command::BeginUpload(BeginUpload {
-        registration,
-        attributes: None,
-        avoid: Vec::new(),
-        copies: 1,
-        metadata: Some(Box::new(metadata)),
-    }))
+    world.apply(beginning(file, Some(metadata)))
 }
 
 /// Stores a part, and returns the command that gives it to the target as that is now.
@@ -61,12 +72,7 @@ fn prepare(world: &mut World, target: &FileId, content: &str, size: u64) -> Comm
     let (upload, part) = (target.public().in_place_upload("1"), target.public().part("p"));
     begin(world, &upload, content, size).unwrap();
     store(world, content);
-    let composition = ComposeFile {
-        removes_sources: true,
-        copies: 1,
-        ..ComposeFile::new(vec![Source::new(upload)], part.clone(), KEEP)
-    };
-    world.apply(Command::ComposeFile(composition)).unwrap();
+    commit(world, upload, part.clone());
     let row = world.file(target.as_str()).unwrap();
     Command::EncryptInPlace(EncryptInPlace {
         target: target.clone(),
