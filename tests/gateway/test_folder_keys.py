@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import signal
 import subprocess
 import time
 import uuid
@@ -59,7 +60,7 @@ class Shell:
         return self.output(f"file get {arguments} --to -")
 
     def info(self, file_id):
-        return self.file(f"info {file_id}")["file_info"]
+        return self.file(f"show {file_id}")["file_info"]
 
     def key_id(self, file_id):
         """Returns None for a plain file."""
@@ -280,12 +281,29 @@ def test_pipe_gets_the_key_that_replaces_its_own_before_the_first_segment(shell)
     assert shell.key_id(f"{shell.a}/pipe") != shell.key_id(f"{shell.a}/first")
 
 
+def test_folder_is_completed_with_the_key_that_replaces_its_own_meanwhile(shell):
+    content = {f"{number:03}": shell.write(f"tree/{number:03}", os.urandom(3000)) for number in range(700)}
+    content["first"] = shell.write("tree/first", b"first")
+    shell.file(f"put tree/first --to {shell.a}/")
+    first_key = shell.key_id(f"{shell.a}/first")
+    before = len(shell.network.chunk_files())
+    command = shell.command(f"file put tree --id {shell.a} --limit-rate=1MB/s")
+    with subprocess.Popen(**command, stdout=subprocess.DEVNULL) as put:
+        wait_for(lambda: len(shell.network.chunk_files()) > before + 3, "the first chunk")
+        put.send_signal(signal.SIGSTOP)
+        replaced = shell.attempt(f"key replace {shell.a}")
+        put.send_signal(signal.SIGCONT)
+    assert (replaced.returncode, put.returncode) == (0, 0)
+    assert shell.fetch(shell.a) == content
+    assert shell.key_id(f"{shell.a}/699") != first_key
+
+
 def test_interrupted_transfers_resume(shell):
     content = shell.write("file", os.urandom(4 * MIB))
-    put = f"put file --to {shell.a}/ --chunk-size=256KiB --durability=3"
+    put = f"put file --to {shell.a}/ --chunk-size=32KiB --durability=3"
     before = len(shell.network.chunk_files())
     with subprocess.Popen(**shell.command(f"file {put} --limit-rate=2MB/s")) as process:
-        wait_for(lambda: len(shell.network.chunk_files()) >= before + 12, "the first chunks")
+        wait_for(lambda: len(shell.network.chunk_files()) >= before + 200, "half of the copies")
         process.kill()
     assert shell.file(put)["sent"] < 3 * len(content)
 
