@@ -233,3 +233,25 @@ def test_only_operators_encrypt_in_place(site):
         verify=network.ca,
     )
     assert "only operators" in begun.json()["results"][0]["refusal"]["details"]
+
+
+def test_versions_from_before_a_rename_stay_with_its_keys_and_an_own_key_can_take_over(site):
+    network = site.network
+    site.begin()
+    site.put("drafts/file", b"first")
+    moment = now()
+    site.put("drafts/file", b"second")
+    network.command("file", "move", "-r", "drafts", "papers")
+    assert site.rotate() == (0, 0)
+
+    network.command("key", "replace", "papers")
+    assert site.rotate() == (1, 2)
+    key_id = network.command("key", "export", "papers/file")["key_id"]
+    assert len(network.command("key", "files", "drafts", f"--key-id={key_id}")["items"]) == 2
+    assert site.get("papers/file", at=moment) == b"first"
+
+    network.run("coordinator", "key", "create", "own.key")
+    assert network.command("key", "rotate", "papers", "--encryption-key=own.key")["skipped"] == 1
+    assert network.command("key", "rotate", "papers", "--encryption-key=own.key", "--include-plain")["files"] == 1
+    read = ("file", "get", "papers/file", "--to=-", "--encryption-key=own.key")
+    assert network.run("coordinator", *read, *network.operator) == "second"

@@ -1,6 +1,6 @@
 //! Derives the keys of top-level names, and finds the owner of a key.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::Instant;
 
 use zephyrfs_cipher::{EncryptionKey, MasterSecret};
@@ -12,8 +12,8 @@ use zephyrfs_core::units::AppliedIndex;
 use super::Keys;
 use crate::base::{Base, ServiceError, local_at};
 
-/// A key is followed through at most this many renames.
-const MAX_RENAMES: usize = 1_000;
+/// The search for a key follows renames to at most this many names.
+const MAX_NAMES: usize = 1_000;
 
 /// A key with the top-level name that owns it.
 #[derive(Debug, Clone)]
@@ -120,8 +120,13 @@ impl Keyring<'_> {
         name: &str,
         id: Option<&str>,
     ) -> Result<Option<IssuedKey>, ServiceError> {
-        let mut folder = self.keys_of(name).await?;
-        for _ in 0..MAX_RENAMES {
+        let mut pending = vec![name.to_owned()];
+        let mut seen = HashSet::new();
+        while let Some(name) = pending.pop().filter(|_| seen.len() < MAX_NAMES) {
+            if !seen.insert(name.clone()) {
+                continue;
+            }
+            let folder = self.keys_of(&name).await?;
             let own = id.map_or_else(|| folder.keys.first(), |id| folder.key(id));
             if let Some(own) = own {
                 return Ok(Some(IssuedKey {
@@ -129,10 +134,11 @@ impl Keyring<'_> {
                     folder: folder.name,
                 }));
             }
-            let Some(heir) = id.and_then(|id| folder.heir_of(id)) else {
-                break;
-            };
-            folder = self.keys_of(heir).await?;
+            match id.and_then(|id| folder.heir_of(id)) {
+                Some(heir) => pending.push(heir.to_owned()),
+                // `key rotate` gives the versions from before a rename a key that the new name has got later.
+                None => pending.extend(folder.handed_over.iter().map(|hand_over| hand_over.to.clone())),
+            }
         }
         Ok(None)
     }
