@@ -97,7 +97,7 @@ def is_on_a_node(network, content):
 
 
 def test_files_pipes_and_nameless_files_are_encrypted_and_read_with_a_token(shell):
-    small, large = shell.write("small", os.urandom(1000)), shell.write("large", os.urandom(5 * MIB))
+    small, large = (shell.write("small", os.urandom(1000)), shell.write("large", os.urandom(5 * MIB)))
     piped, nameless = os.urandom(17 * MIB), shell.write("nameless", os.urandom(100))
     shell.file(f"put small --to {shell.a}/")
     shell.file(f"put large --id {shell.b}")
@@ -174,7 +174,7 @@ def test_mirror_leaves_files_from_before_encryption_alone_and_keeps_them_private
 
 def test_copies_and_moves_to_another_top_level_folder_encrypt_again(shell):
     content = shell.tree("tree")
-    os.chmod(shell.directory / "tree/small", 0o640)
+    (shell.directory / "tree/small").chmod(0o640)
     shell.file(f"put tree --id {shell.a}/tree --metadata colour=red --content-type text/plain")
     original = shell.info(f"{shell.a}/tree/small")
     assert shell.file(f"copy -r {shell.a}/tree {shell.a}/near")["sent"] == 0
@@ -315,6 +315,29 @@ def test_interrupted_transfers_resume(shell):
         process.kill()
     shell.output(get)
     assert {path.name: path.read_bytes() for path in target.iterdir()} == {"file": content}
+
+
+def test_coded_file_is_read_and_encrypted_again(tmp_path):
+    settings = [
+        "coordinator.gc_grace=0s",
+        "coordinator.heartbeat_interval=300ms",
+        "coordinator.heartbeat_flush=100ms",
+        "limits.min_coded_chunk_size=256",
+    ]
+    with deployed(BINARIES, *settings, is_secure=True, nodes=4) as network:
+        shell = Shell(network, tmp_path)
+        network.command("policy", "set", "videos/", "--copies=2", "--data-shards=2")
+        content = shell.write("film", os.urandom(3 * MIB))
+        shell.file("put film --to videos/")
+
+        def has_only_shards():
+            shards = shell.info("videos/film")["chunks"][0].get("shards")
+            return bool(shards) and all(shards)
+
+        wait_for(has_only_shards, "the conversion", 60)
+        assert shell.read("videos/film") == content
+        shell.file("copy videos/film other/film")
+        assert shell.read("other/film") == content
 
 
 def test_own_key_takes_the_place_of_the_clusters(shell):
