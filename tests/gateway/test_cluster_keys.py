@@ -329,3 +329,17 @@ def test_running_gateway_follows_when_a_cluster_begins_to_encrypt():
         assert [read(s3, "old", name) for name in ("plain", "new")] == [b"plain", content]
         s3.copy_object(Bucket="old", Key="plain", CopySource="old/plain", **AES256)
         assert key_id(network, "old/plain") == key_id(network, "old/new")
+
+
+def test_join_without_a_seal_is_refused_and_keeps_its_sources(network, token, s3, other):
+    for key in "ab":
+        s3.put_object(Bucket=other, Key=key, Body=key.encode())
+    sources = [{"file_id": f"{other}/{key}"} for key in "ab"]
+    response = requests.post(
+        f"{network.endpoint}/api/v1/compositions",
+        json={"file_id": f"{other}/joined", "sources": sources, "remove_sources": True},
+        headers={"Authorization": f"Bearer {token}"},
+        verify=network.ca,
+    )
+    assert (response.status_code, "file_hash" in response.text) == (400, True)
+    assert [read(s3, other, key) for key in "ab"] == [b"a", b"b"]
