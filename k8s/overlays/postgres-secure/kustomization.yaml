@@ -6,5 +6,4 @@ resources:
   - networkpolicy.yaml
 patches:
   - path: tls.yaml
-  - path: recovery.yaml
   - path: service.yaml

@@ -11,8 +11,7 @@ use zephyrfs_proto::rest::{RevokeCertificateRequest, Success};
 use zephyrfs_runtime::prefix;
 use zephyrfs_runtime::text;
 use zephyrfs_tls::{
-    Authority, GATEWAY_CREDENTIAL, Grant, Issued, REPLICA, Request, Role, TlsError, read_certificates,
-    write_whole,
+    Authority, Grant, Issued, REPLICA, Request, Role, TlsError, read_certificates, write_whole,
 };
 
 use crate::arguments::ClientArgs;
@@ -213,7 +212,7 @@ fn create(dir: &Path, subject: NewCertificate, output: &mut Output<'_>) -> Resul
             issue(dir, name, options, |old| same_role(old, REPLICA))?
         }
         NewCertificate::Gateway { name, options } => {
-            issue(dir, name, options, |old| same_role(old, Role::Gateway.as_str()))?
+            issue(dir, name, options, |old| same_role(old, "gateway"))?
         }
         NewCertificate::Node { name, options } => {
             issue(dir, name, options, |old| same_role(old, Role::Node.as_str()))?
@@ -288,8 +287,7 @@ fn client_role(
     output: &mut Output<'_>,
 ) -> Result<String, CliError> {
     let old = old.map_or(Ok(Role::Client.into()), |old| {
-        let grant = Grant::in_certificate(old).filter(|_| old != REPLICA);
-        grant.ok_or_else(|| other_kind(old))
+        Grant::parse(old).ok_or_else(|| other_kind(old))
     })?;
     let problem = if prefixes.is_some() {
         "--prefix needs the role viewer or client"
@@ -307,9 +305,6 @@ fn client_role(
         output.note(&display::escaped(&format!(
             "like the old certificate, this one covers all ids that start with {start}; add --prefix to limit it to the folder"
         )));
-    }
-    if grant.role == Role::Gateway {
-        return Ok(GATEWAY_CREDENTIAL.to_owned());
     }
     Ok(grant.to_string())
 }

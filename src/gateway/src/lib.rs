@@ -5,7 +5,6 @@
 //! Internal: any release may change this crate.
 
 mod args;
-mod credential;
 mod failure;
 mod files;
 mod forwarded;

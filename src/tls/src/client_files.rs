@@ -38,11 +38,7 @@ impl ClientFiles {
         self.config_with(authorities, protocol)
     }
 
-    /// Like [`Self::config`], with CAs that are loaded already.
-    ///
-    /// # Errors
-    /// [`TlsError`].
-    pub fn config_with(
+    fn config_with(
         &self,
         authorities: Option<TrustedAuthorities>,
         protocol: &str,

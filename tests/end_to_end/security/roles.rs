@@ -13,15 +13,13 @@ use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceC
 use zephyrfs_tests::{TestAuthority, TestNode, until};
 
 /// Names of the identities. Each has the role of its name, except the storage node `n1`, and the client `limited` to `n1`.
-/// The certificate of a gateway permits nothing.
-const IDENTITIES: [Option<&str>; 7] = [
+const IDENTITIES: [Option<&str>; 6] = [
     None,
     Some("viewer"),
     Some("client"),
     Some("limited"),
     Some("n1"),
     Some("operator"),
-    Some("gateway"),
 ];
 
 /// Longer than any response takes. Streams have no end.
@@ -33,7 +31,7 @@ pub(crate) async fn start(authority: &TestAuthority) -> TestNode {
 
 pub(super) async fn start_with(authority: &TestAuthority, settings: &[&str]) -> TestNode {
     authority.issue("server", "replica");
-    for role in ["viewer", "client", "operator", "gateway"] {
+    for role in ["viewer", "client", "operator"] {
         authority.issue(role, role);
     }
     authority.issue("n1", "node");
@@ -65,7 +63,7 @@ fn permitted(operation: &str) -> &'static [&'static str] {
     match operation {
         "RegisterFile" | "RegisterFiles" | "BeginUploads" | "BeginCheckedUpload" | "CommitUploads"
         | "AbortUpload" | "ComposeFile" | "ChangeFiles" => &["client", "limited", "n1", "operator"],
-        "DeleteFile" | "RestoreFile" | "RenameKeys" | "ReplaceKey" => &["client", "limited", "operator"],
+        "DeleteFile" | "RestoreFile" => &["client", "limited", "operator"],
         "RegisterNode"
         | "UnregisterNode"
         | "NodeHeartbeat"
@@ -85,10 +83,10 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "ActivateNode"
         | "MaintainNode"
         | "UpdateChunkLocations" => &["n1", "operator"],
-        "FindFileKeys" | "CreateLink" | "ListLinks" | "GetLink" | "WithdrawLink" | "CountDrop" => {
+        "CreateLink" | "ListLinks" | "GetLink" | "WithdrawLink" | "CountDrop" => {
             &["viewer", "client", "limited", "operator"]
         }
-        "ListTokens" | "ListEncryptableFiles" => &["operator"],
+        "ListTokens" => &["operator"],
         "GetNetworkStatus" | "GetNetworkStats" | "GetDrainStatus" | "GetRepairStatus" | "GetDeletions"
         | "GetDatabaseStats" | "ListTasks" | "ExplainChunk" | "WhyChunk" | "WhyNode" | "WhyTask"
         | "CheckStop" => &["viewer", "client", "n1", "operator"],

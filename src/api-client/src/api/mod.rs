@@ -7,8 +7,6 @@ mod access;
 mod call;
 mod cluster;
 mod files;
-mod in_place;
-mod keys;
 mod moment;
 mod nodes;
 mod pages;

@@ -299,9 +299,6 @@ impl Gate {
         if let Some(client) = client.filter(|_| !operation.permission.is_nothing() && outsider.is_none()) {
             client.note_admission();
         }
-        if let Some(identity) = &origin.identity {
-            self.note_program(identity, client, headers);
-        }
         Ok(Admitted {
             origin,
             is_unrecorded: operation.is_administrative(),
@@ -328,10 +325,7 @@ impl Gate {
 }
 
 /// Returns who a client is. A token counts more than a certificate.
-pub(super) fn identify(
-    client: Option<&ClientInfo>,
-    token: Option<CheckedToken>,
-) -> Result<Arc<Identity>, Denied> {
+fn identify(client: Option<&ClientInfo>, token: Option<CheckedToken>) -> Result<Arc<Identity>, Denied> {
     if let Some(CheckedToken(result)) = token {
         return result;
     }

@@ -6,7 +6,6 @@ mod descriptors;
 mod disk_space;
 mod error;
 mod exposure;
-mod keys;
 mod listeners;
 mod memory;
 mod opened;

@@ -10,6 +10,5 @@
 mod fixture;
 
 mod examples;
-mod keys;
 mod log;
 mod rows;

@@ -8,14 +8,13 @@ use data_encoding::HEXLOWER;
 use fast_md5::Md5;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
-use zephyrfs_client::Cause;
 use zephyrfs_client::proxy::{Ending, Product, renewal_interval};
 use zephyrfs_proto::coordinator::{
     AbortUploadRequest, ComposeFileRequest, FileAttributes, FileSource, FileSummary,
 };
 use zephyrfs_runtime::panics::isolate;
 
-use super::upload::{KeyChoice, in_own_task};
+use super::upload::in_own_task;
 use super::{CALLS, CallerFiles, DIGESTS, Digests, Incoming, Object, Revision, WriteTarget};
 use crate::failure::{Code, Failure, Result, found};
 
@@ -38,18 +37,6 @@ const MAX_SOURCES: usize = 32;
 
 pub(crate) fn no_upload() -> Failure {
     Code::NoSuchUpload.with("the upload is unknown; it may have been completed or aborted, or have expired")
-}
-
-/// An upload cannot change its key. Clients begin again after this code, but would repeat the same request after others.
-fn end_if_key_is_refused(failure: Failure) -> Failure {
-    match failure.cause {
-        Some(Cause::PlainRefused) => Code::NoSuchUpload
-            .with("the cluster has begun to encrypt since this upload began; begin it again"),
-        Some(Cause::StaleKey | Cause::OtherFolderKey) => {
-            Code::NoSuchUpload.with("the key of this upload no longer belongs to its folder; begin it again")
-        }
-        _ => failure,
-    }
 }
 
 fn is_session_id(text: &str) -> bool {
@@ -136,20 +123,17 @@ impl MultipartUpload {
         &self.session[SESSION.len()..]
     }
 
-    /// Stores the session, from which the file will get its type, its metadata, its attributes and its key. Returns true if it is encrypted.
-    pub(crate) async fn begin(&self, ending: Ending, attributes: Option<FileAttributes>) -> Result<bool> {
-        // The coordinator refuses no empty session as plain, so an outdated cache would be noticed only at the first part.
-        let key = self.files.current_key(&self.file_id).await?;
+    /// Stores the session, from which the file will get its type, its metadata and its attributes.
+    pub(crate) async fn begin(&self, ending: Ending, attributes: Option<FileAttributes>) -> Result<()> {
         let ending = Ending {
             product: Product::Part(self.session.clone()),
             ..ending
         };
         let target = WriteTarget {
             attributes,
-            key: KeyChoice::Fixed(key),
             ..WriteTarget::at_start(self.file_id.clone(), ending)
         };
-        Ok(self.files.store(target, Incoming::empty()).await?.is_encrypted)
+        self.files.store(target, Incoming::empty()).await.map(drop)
     }
 
     /// Stores a part, which replaces an earlier one with its number. `offset` is its likely position in the file.
@@ -160,21 +144,19 @@ impl MultipartUpload {
         offset: u64,
         content: Incoming,
     ) -> Result<Digests> {
-        self.renew(session).await.map_err(end_if_key_is_refused)?;
+        self.renew(session).await?;
         let ending = Ending {
             product: Product::Part(self.name_of(number)),
             ..Ending::default()
         };
         let target = WriteTarget {
             offset,
-            key: KeyChoice::Fixed(session.layout.key().cloned()),
             ..WriteTarget::at_start(self.file_id.clone(), ending)
         };
         let upload = self.clone();
         // A client that cancels closes its connection first. The part must not stay then.
         in_own_task(async move {
-            let stored = upload.files.store(target, content).await;
-            let digests = stored.map_err(end_if_key_is_refused)?.digests;
+            let digests = upload.files.store(target, content).await?.digests;
             // The upload may have ended meanwhile.
             if let Err(failure) = upload.open(&upload.session).await {
                 if failure.code == Code::NoSuchUpload {
@@ -194,19 +176,18 @@ impl MultipartUpload {
         aborted.ok_or_else(no_upload)
     }
 
-    /// Takes a part out of the result of [`Self::parts`]. Returns `None` if it is missing, or has another key than the session.
+    /// Takes a part out of the result of [`Self::parts`]. Returns `None` if it is missing, or has another key than this gateway.
     pub(crate) fn take_part(
         &self,
-        session: &Object,
         parts: &mut BTreeMap<String, FileSummary>,
         number: usize,
     ) -> Option<StoredPart> {
         let name = self.name_of(number);
         let file = parts.remove(&name)?;
-        let key = session.layout.key();
+        let key = self.files.gateway.encryption.first();
         (key_id_of(&file.file_hash) == key.map(EncryptionKey::id)).then(|| StoredPart {
             name,
-            digests: Digests::of_summary(&file, key),
+            digests: self.files.digests_of(&file),
             hash: file.file_hash,
         })
     }
@@ -214,12 +195,11 @@ impl MultipartUpload {
     /// Makes the file. One command creates it and ends the session. `ending` has its type, its metadata and the condition.
     pub(crate) async fn complete(
         &self,
-        session: &Object,
         parts: Vec<StoredPart>,
         digests: &Digests,
         ending: Ending,
     ) -> Result<()> {
-        let key = session.layout.key();
+        let key = self.files.gateway.encryption.first();
         let runs = parts
             .chunk_by(|one, next| one.digests.size == next.digests.size)
             .map(|run| format!("{}x{}", run.len(), run[0].digests.size));
@@ -243,7 +223,7 @@ impl MultipartUpload {
                 Some(key) => self.seal(&parts, key).await?,
                 None => String::new(),
             },
-            sources: self.sources(parts).await.map_err(end_if_key_is_refused)?,
+            sources: self.sources(parts).await?,
             remove_sources: true,
             // Each part was durable when it was acknowledged, and repair looks after it. The client cannot send it again now.
             copies: 1,
@@ -251,7 +231,7 @@ impl MultipartUpload {
             metadata,
             ..ComposeFileRequest::default()
         };
-        self.files.compose(&file).await.map_err(end_if_key_is_refused)
+        self.files.compose(&file).await
     }
 
     /// Returns the current file if this upload has made it. The response to a completion may have been lost.
@@ -287,11 +267,12 @@ impl MultipartUpload {
         found(opened)?.ok_or_else(no_upload)
     }
 
-    /// Opens the session for writing. A gateway with an own key stores nothing under another key.
+    /// Opens the session for writing. A file whose parts have different keys could not be read.
     pub(crate) async fn resume(&self) -> Result<Arc<Object>> {
         let session = self.open(&self.session).await?;
-        let own_key = self.files.gateway.own_key.as_ref();
-        if session.own_key().map(EncryptionKey::id) == own_key.map(EncryptionKey::id) {
+        let has_same_key = key_id_of(&session.record.file_hash)
+            == self.files.gateway.encryption.first().map(EncryptionKey::id);
+        if has_same_key {
             Ok(session)
         } else {
             Code::InvalidRequest

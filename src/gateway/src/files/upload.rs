@@ -9,7 +9,7 @@ use zephyrfs_client::{EncryptionKey, Outcome};
 use zephyrfs_proto::coordinator::{FileAttributes, WriteRules};
 use zephyrfs_runtime::panics::isolate;
 
-use super::{CallerFiles, Digests, Incoming};
+use super::{CallerFiles, DIGESTS, Digests, Incoming};
 use crate::failure::{Code, Failure, Result};
 
 /// The file or part that a body becomes.
@@ -21,14 +21,6 @@ pub(crate) struct WriteTarget {
     /// The mode and the time, if the sender knows them.
     pub(crate) attributes: Option<FileAttributes>,
     pub(crate) rules: WriteRules,
-    pub(crate) key: KeyChoice,
-}
-
-pub(crate) enum KeyChoice {
-    /// The key with which the id is written now.
-    Current,
-    /// All parts of a file need the same key, or none.
-    Fixed(Option<EncryptionKey>),
 }
 
 impl WriteTarget {
@@ -40,7 +32,6 @@ impl WriteTarget {
             offset: 0,
             attributes: None,
             rules: WriteRules::default(),
-            key: KeyChoice::Current,
         }
     }
 }
@@ -64,7 +55,6 @@ pub(crate) fn attributes_at(id: &str, modified: i64) -> FileAttributes {
 pub(crate) struct StoredBody {
     pub(crate) digests: Digests,
     pub(crate) outcome: Outcome,
-    pub(crate) is_encrypted: bool,
 }
 
 /// A body as the source of a stream.
@@ -72,8 +62,10 @@ struct BodySource {
     incoming: Incoming,
     budget: Budget,
     max_size: u64,
-    /// It gets the digests unless it has some, and is handed over with the last segment.
+    /// It gets the digests, and is handed over with the last segment.
     ending: Ending,
+    /// Encrypts the digests, which would otherwise reveal the content.
+    key: Option<EncryptionKey>,
     /// Known once the body has ended and passed its checks.
     digests: Option<Digests>,
 }
@@ -108,7 +100,8 @@ impl StreamSource for BodySource {
             });
         };
         let mut ending = std::mem::take(&mut self.ending);
-        ending.digests.get_or_insert_with(|| digests.to_text());
+        let encoded = digests.encode(self.key.as_ref())?;
+        ending.metadata.insert(DIGESTS.to_owned(), encoded);
         self.digests = Some(digests);
         Ok(Segment {
             content,
@@ -166,7 +159,6 @@ impl CallerFiles {
             offset,
             attributes,
             rules,
-            key,
         } = target;
         let budget = &self.gateway.budgets.content;
         let declared_size = incoming.expected.size;
@@ -178,10 +170,7 @@ impl CallerFiles {
             rules,
             condition: ending.condition.clone(),
         };
-        let mut writer = self.caller.writer(target, budget)?;
-        if let KeyChoice::Fixed(key) = key {
-            writer = writer.with_key(key);
-        }
+        let writer = self.caller.writer(target, budget)?;
 
         // A body that has arrived is checked by the request that begins its upload.
         if !incoming.arrives_at_once(budget).await {
@@ -194,6 +183,7 @@ impl CallerFiles {
             budget: budget.clone(),
             max_size: max_size(&writer),
             ending,
+            key: self.gateway.encryption.first().filter(|_| !is_folder).cloned(),
             digests: None,
         };
         let count = |bytes| self.gateway.metrics.received.inc_by(bytes);
@@ -206,10 +196,6 @@ impl CallerFiles {
         let Some(digests) = source.digests else {
             return Err(Failure::internal("the body was stored without its digests"));
         };
-        Ok(StoredBody {
-            digests,
-            outcome,
-            is_encrypted: writer.key().is_some(),
-        })
+        Ok(StoredBody { digests, outcome })
     }
 }

@@ -9,10 +9,8 @@ mod deferred;
 mod earlier_names;
 mod encrypted_folders;
 mod expiry;
-mod file_keys;
 mod folders;
 mod history;
-mod in_place;
 mod jobs;
 mod lookups;
 mod names;
@@ -37,7 +35,6 @@ use std::sync::Arc;
 
 use crate::access::Access;
 use crate::base::Base;
-use crate::keys::Keys;
 use crate::nodes::Nodes;
 use crate::placement::Placer;
 use batch::FileSlots;
@@ -58,7 +55,6 @@ pub use uploads::{BegunUpload, UploadLimits};
 pub struct Files {
     base: Arc<Base>,
     access: Arc<Access>,
-    keys: Arc<Keys>,
     placement: Arc<Placer>,
     nodes: Arc<Nodes>,
     file_slots: FileSlots,
@@ -70,14 +66,12 @@ impl Files {
     pub(crate) fn new(
         base: &Arc<Base>,
         access: &Arc<Access>,
-        keys: &Arc<Keys>,
         placement: &Arc<Placer>,
         nodes: &Arc<Nodes>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: Arc::clone(base),
             access: Arc::clone(access),
-            keys: Arc::clone(keys),
             placement: Arc::clone(placement),
             nodes: Arc::clone(nodes),
             turns: turns::Turns::default(),

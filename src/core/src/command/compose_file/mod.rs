@@ -4,7 +4,6 @@ mod attributes;
 mod checks;
 mod deferred;
 mod folder_rename;
-mod keys;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -185,7 +184,6 @@ impl ComposeFile {
             nodes: begin.nodes,
             files: begin.files,
             chunks: begin.chunks,
-            named: vec![self.row_of_keys()],
             ..ReadSet::default()
         }
     }
@@ -290,10 +288,7 @@ impl ComposeFile {
         if let Some(rename) = &self.begins_rename {
             rename.record(id, &mut draft, context.now);
         }
-        let effects = draft.finish(Response::FilePromoted { outcome })?;
-        // Last, because clients answer this refusal with a transfer, which every other one makes pointless.
-        self.check_keys(&rows, view)?;
-        Ok(effects)
+        draft.finish(Response::FilePromoted { outcome })
     }
 
     fn check(&self, rows: &[&FileRow], view: &View, context: &Context) -> Result<(), Rejection> {

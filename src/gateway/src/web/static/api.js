@@ -92,12 +92,11 @@ export async function send(url, options) {
  * @param {string} method
  * @param {string} url
  * @param {object} [body]
- * @param {RequestInit} [options]
  * @returns {Promise<any>}
  */
-export async function call(method, url, body, options = {}) {
+export async function call(method, url, body) {
   const headers = { ...authorization(), ...(body && { "Content-Type": "application/json" }) };
-  const answer = await send(url, { method, headers, body: body && JSON.stringify(body), ...options });
+  const answer = await send(url, { method, headers, body: body && JSON.stringify(body) });
   return answer.size ? JSON.parse(await answer.text()) : null;
 }
 
