@@ -158,8 +158,5 @@ async fn acknowledged_files_survive_random_failures() {
         let found = blake3::hash(&fs::read(&path).unwrap());
         assert!(versions.contains(&found), "{id} has other content");
     }
-    // Nothing records a small upload whose client and node are both killed before they report it, so its chunk is unknown.
-    cluster
-        .end_allowing_errors(&["Nodes may have chunks that no known file contains"])
-        .await;
+    cluster.end().await;
 }
