@@ -37,12 +37,13 @@ separateMachines: true
 tls:
   enabled: false
   secretName: coordinator-tls
-  # Let cert-manager create and renew the certificates, also those of storage nodes and Prometheus.
+  # Let cert-manager create and renew the certificates, also those of storage nodes, gateways and Prometheus.
   certManager: false
   # Secret with the CA of nodes that join with an invitation; see docs/guides/volunteers.md.
   nodeCaSecretName: null
 
-# Secret with a `recovery.key` from `coordinator key create`. With it, storage nodes keep backups; see docs/operations/backup.md.
+# Secret with a `recovery.key` from `coordinator key create`. With it, storage nodes keep backups, and a cluster with TLS encrypts files.
+# Default with TLS: coordinator-recovery. Helm creates that once, but tools that only render templates do not; see "Recovery key" in k8s/README.md.
 recoveryKeySecretName: null
 
 # Store the data in an existing PostgreSQL server. The Secret has its URL under the key `url`.

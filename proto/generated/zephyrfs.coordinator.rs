@@ -2589,6 +2589,10 @@ pub struct NewUpload {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]
     pub allow_unencrypted: bool,
+    /// For operators: the content is stored already, and is being encrypted in place. No quota or policy refuses the begin.
+    #[prost(bool, tag = "13")]
+    #[serde(default)]
+    pub in_place: bool,
 }
 /// A chunk of an upload.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]

@@ -23,9 +23,15 @@ class Gateway:
 
 
 class Deployment(Launcher):
-    """If it is secure, it has TLS and authentication, and its nodes have joined with an invitation."""
+    """If it is secure, it has TLS and authentication, and its nodes have joined with an invitation.
 
-    def begin(self, replicas: int, is_secure: bool, *settings: str, wrapper: Sequence[str] = ()) -> None:
+    Like one from `cluster init`, a secure cluster has a recovery key, and so it encrypts. With `encrypts=False`, its
+    replicas do not use the file recovery.key.
+    """
+
+    def begin(
+        self, replicas: int, is_secure: bool, *settings: str, encrypts: bool = True, wrapper: Sequence[str] = ()
+    ) -> None:
         self.is_secure, self.ca = is_secure, str(self.root / "certs/ca.crt")
         self.replicas: dict[str, Process] = {}
         self.replica_settings: dict[str, list[str]] = {}
@@ -35,6 +41,9 @@ class Deployment(Launcher):
         if is_secure:
             for command in ("ca", "node-ca", "client operator --role operator", "gateway gateway --host 127.0.0.1"):
                 self.run("coordinator", "cert", *command.split())
+            # Gateways find this credential beside the CA's certificate.
+            self.run("coordinator", "cert", "client", "gateway-credential", "--role=gateway")
+            self.run("coordinator", "key", "create", "recovery.key")
             self.operator = [f"--ca-file={self.ca}", "--cert-file=certs/operator.crt", "--key-file=certs/operator.key"]
         # The ports are fixed, so that callers find a replica again after its restart.
         ports = free_ports(3 * replicas)
@@ -60,6 +69,8 @@ class Deployment(Launcher):
                 ]
                 own += [f"tls.cert_file=certs/{name}.crt", f"tls.key_file=certs/{name}.key"]
                 own += ["tls.node_ca_file=certs/node-ca.crt", "tls.node_ca_key_file=certs/node-ca.key"]
+                if encrypts:
+                    own += ["backup.recovery_key_file=recovery.key"]
             self.replica_settings[name] = [*own, *settings]
             self.start_replica(name, ready="", wrapper=wrapper)
 
@@ -141,11 +152,12 @@ def deployed(
     replicas: int = 1,
     nodes: int = 3,
     is_secure: bool = False,
+    encrypts: bool = True,
     wrapper: Sequence[str] = (),
 ) -> Iterator[Deployment]:
     with tempfile.TemporaryDirectory() as root, contextlib.ExitStack() as stack:
         deployment = Deployment(binaries.resolve(), Path(root), stack)
-        deployment.begin(replicas, is_secure, *settings, wrapper=wrapper)
+        deployment.begin(replicas, is_secure, *settings, encrypts=encrypts, wrapper=wrapper)
         for _ in range(nodes):
             deployment.add_node()
         yield deployment

@@ -16,7 +16,7 @@ const SAFEGUARDS: [&str; 6] = [
 ];
 
 /// These use `POST` only because their requests are long.
-const READS_WITH_BODY: [&str; 3] = ["find_chunks", "find_files", "issue_tickets"];
+const READS_WITH_BODY: [&str; 4] = ["find_chunks", "find_file_keys", "find_files", "issue_tickets"];
 
 /// A route of the OpenAPI description.
 struct Route {

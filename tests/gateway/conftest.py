@@ -40,5 +40,12 @@ def bucket(s3):
 
 
 @pytest.fixture
+def plain_network():
+    """A secure cluster that does not encrypt."""
+    with deployed(BINARIES, is_secure=True, encrypts=False) as network:
+        yield network
+
+
+@pytest.fixture
 def user(network, gateway):
     return User.new(network, gateway)

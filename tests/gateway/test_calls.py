@@ -12,6 +12,7 @@ from lib.launcher import wait_for
 
 BEGIN = "POST /api/v1/uploads/checked"
 LOOKUP = "GET /api/v1/files/{id}/access"
+KEYS = "POST /api/v1/file-keys"
 
 
 @pytest.fixture(scope="module")
@@ -46,15 +47,15 @@ def calls(network):
 
 
 @pytest.mark.parametrize("limits", [[], ["--prefix=homes/ann/"]])
-def test_command_stores_with_two_calls_and_reads_with_one(network, calls, limits):
+def test_command_stores_with_three_calls_and_reads_with_two(network, calls, limits):
     (network.root / "user").write_text(network.token("client", *limits))
     access = [f"--ca-file={network.ca}", "--token-file=user"]
     for target in ("--to=homes/ann/notes/", "--id=homes/ann/notes/note"):
         content = os.urandom(1000)
         (network.root / "note").write_bytes(content)
-        with calls(BEGIN, "POST /api/v1/uploads/commit"):
+        with calls(KEYS, BEGIN, "POST /api/v1/uploads/commit"):
             network.run("coordinator", "file", "put", "note", target, *access)
-        with calls(LOOKUP):
+        with calls(LOOKUP, KEYS):
             network.run("coordinator", "file", "get", "homes/ann/notes/note", "--to=copy", *access)
         assert (network.root / "copy").read_bytes() == content
 
@@ -66,6 +67,8 @@ def test_gateway_stores_with_two_calls_and_reads_with_one(network, gateway, call
     s3 = s3_client(gateway, network.access_key(token))
     key, content = f"a/{os.urandom(8).hex()}", os.urandom(1000)
     url = f"{gateway.http}/files/teams/{key}"
+    # Only the first request to a top-level folder fetches its key, for all callers.
+    requests.put(f"{url}-first", b"x", headers={"Authorization": f"Bearer {network.token('client')}"})
     with calls(BEGIN, "POST /api/v1/compositions"):
         assert requests.put(url, b"first", headers=headers | {"If-None-Match": "*"}).status_code == 201
     with calls(BEGIN, "POST /api/v1/compositions"):

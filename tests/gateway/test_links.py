@@ -212,8 +212,10 @@ def test_archive_has_no_path_that_leaves_its_folder(network, user, tmp_path):
         assert archive.read("NOT INCLUDED.txt").startswith(b"encrypted: This file cannot be opened")
 
 
-def test_archive_may_exceed_4_gib(network, user, tmp_path):
-    # Joined copies share their chunks, so the nodes need no room for them.
+def test_archive_may_exceed_4_gib(plain_network, tmp_path):
+    # Joined copies share their chunks, so the nodes need no room for them. Encrypted ones would need a seal.
+    network = plain_network
+    user = User.new(network, network.add_gateway())
     user.put("seed", bytes(4 * MIB))
     for target, source, count in [("medium", "seed", 32), ("big/a", "medium", 32)]:
         sources = [{"file_id": user.folder + source}] * count

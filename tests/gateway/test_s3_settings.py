@@ -16,7 +16,7 @@ from lib.launcher import wait_for
 
 @pytest.fixture(scope="module")
 def network():
-    with deployed(BINARIES, is_secure=True) as network:
+    with deployed(BINARIES, is_secure=True, encrypts=False) as network:
         yield network
 
 

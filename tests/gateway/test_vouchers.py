@@ -76,7 +76,7 @@ def test_voucher_ends_when_its_node_finds_the_chunk_missing():
 
 @pytest.mark.parametrize("is_secure", [False, True])
 def test_made_up_vouchers_count_only_for_a_caller_that_could_report_for_the_nodes(is_secure):
-    with deployed(BINARIES, is_secure=is_secure) as network:
+    with deployed(BINARIES, is_secure=is_secure, encrypts=False) as network:
 
         def made_up(node):
             known = network.command("node", "show", node["node_id"])["capabilities"]

@@ -116,6 +116,12 @@ spec:
               - secret: {name: {{ $values.keySecretName | default "gateway-key" | quote }}}
               {{- if .Values.tls.enabled }}
               - secret: {name: {{ quote .Values.tls.secretName }}, items: [{key: ca.crt, path: ca.crt}]}
+              {{- if .Values.tls.certManager }}
+              # The gateway looks for these names beside ca.crt.
+              - secret:
+                  name: gateway-credential
+                  items: [{key: tls.crt, path: gateway-credential.crt}, {key: tls.key, path: gateway-credential.key}]
+              {{- end }}
               {{- end }}
               {{- with $values.tlsSecretName }}
               - secret: {name: {{ quote . }}, items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]}

@@ -72,7 +72,7 @@ scripts/check-manifests compares the result with that of kustomize.
 {{- $host := required "relay.enabled needs relay.host" $values.relay.host -}}
 {{- $env = append $env (dict "name" "GRPC_RELAYS" "value" (printf "%s:9400" $host)) -}}
 {{- end -}}
-{{- with $values.recoveryKeySecretName -}}
+{{- with include "zephyrfs.recoverySecret" . -}}
 {{- $env = append $env (dict "name" "BACKUP_RECOVERY_KEY_FILE" "value" "/recovery/recovery.key") -}}
 {{- $_ := set $container "volumeMounts" (append $container.volumeMounts (dict "name" "recovery" "mountPath" "/recovery" "readOnly" true)) -}}
 {{- $_ := set $pod "volumes" (append $pod.volumes (dict "name" "recovery" "secret" (dict "secretName" . "defaultMode" 0440))) -}}
@@ -112,6 +112,9 @@ scripts/check-manifests compares the result with that of kustomize.
 
 {{- /* Certificates that cert-manager issues in addition to that of the coordinators. */ -}}
 {{- $identities := list -}}
+{{- if ($values.gateway).enabled -}}
+{{- $identities = append $identities (dict "name" "gateway-credential" "role" "gateway-credential" "secret" "gateway-credential") -}}
+{{- end -}}
 
 {{- if $values.storageNodes.enabled -}}
 {{- $stores := dict -}}

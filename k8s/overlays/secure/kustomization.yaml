@@ -6,4 +6,5 @@ resources:
   - networkpolicy.yaml
 patches:
   - path: tls.yaml
+  - path: recovery.yaml
   - path: service.yaml

@@ -124,10 +124,12 @@ fn main() -> Result<(), Box<dyn Error>> {
         ".zephyrfs.coordinator.ComposeFileRequest.renames_folder",
         r#"#[serde(skip_serializing_if = "Option::is_none")]"#,
     );
-    builder = builder.field_attribute(
-        ".zephyrfs.coordinator.NewUpload.allow_unencrypted",
-        r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#,
-    );
+    for field in ["allow_unencrypted", "in_place"] {
+        builder = builder.field_attribute(
+            format!(".zephyrfs.coordinator.NewUpload.{field}"),
+            r#"#[serde(skip_serializing_if = "std::ops::Not::not")]"#,
+        );
+    }
     for message in ["ComposeFileRequest", "UploadCommit"] {
         for (field, is_unset) in [
             ("vouchers", "Vec::is_empty"),

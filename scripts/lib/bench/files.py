@@ -44,7 +44,8 @@ def register(benchmarks: Benchmarks) -> None:
     add_count(parser, "--files", 5000, "files of 4 KiB")
     parser = benchmarks.add("encryption", measure_encryption)
     add_count(parser, "--rounds", 5, "alternating rounds")
-    add_count(parser, "--mib", 512, "size of the file")
+    add_count(parser, "--mib", 512, "size of the large file")
+    add_count(parser, "--files", 5000, "files of 4 KiB")
     parser = benchmarks.add("folders", measure_folders)
     add_count(parser, "--rounds", 5, "rounds")
     add_count(parser, "--files", 10_000, f"files of {SMALL_BYTES:,} bytes")
@@ -153,22 +154,32 @@ def compare_with_seaweedfs(options: Options) -> None:
 
 
 def measure_encryption(options: Options) -> None:
-    """A large file with and without a key."""
-    durations: dict[tuple[str, str], list[float]] = collections.defaultdict(list)
-    with deployed(binaries(), nodes=NODES) as network:
-        network.run("coordinator", "key", "create", "files.key")
-        for _ in range(options.rounds):
-            write_random_file(network.root / "large", options.mib * MIB)
-            for kind, key in [("plain", []), ("encrypted", ["--encryption-key=files.key"])]:
-                durations["put", kind].append(timed_command(network, "put", "large", f"--id={kind}", *key))
-                durations["get", kind].append(timed_command(network, "get", kind, "--to=back", *key))
-                require_equal(network.root / "large", network.root / "back")
-                (network.root / "back").unlink()
-    print_header("median seconds", "plain", "encrypted", "ratio to the plain rate")
-    for verb in ("put", "get"):
-        plain = median(durations[verb, "plain"])
-        encrypted = median(durations[verb, "encrypted"])
-        print_row(verb, f"{plain:.2f}", f"{encrypted:.2f}", f"{plain / encrypted:.2f}")
+    """A large file and small ones, in secure clusters that store plain content, with an own key or the cluster's."""
+    sizes = {"large": (1, options.mib * MIB), "small": (options.files, 4 * KIB)}
+    # The durations of all rounds, by transfer and kind of encryption.
+    durations: dict[str, dict[str, list[float]]] = collections.defaultdict(lambda: collections.defaultdict(list))
+    with (
+        deployed(binaries(), nodes=NODES, is_secure=True, encrypts=False) as plain,
+        deployed(binaries(), nodes=NODES, is_secure=True) as encrypting,
+    ):
+        plain.run("coordinator", "key", "create", "files.key")
+        kinds = {"plain": (plain, []), "own": (plain, ["--encryption-key=files.key"]), "cluster": (encrypting, [])}
+        for number in range(options.rounds):
+            for kind in in_turn(list(kinds), number):
+                network, key = kinds[kind]
+                for name, (count, size) in sizes.items():
+                    folder = network.root / f"{kind}-{name}-{number}"
+                    write_random_folder(folder, count, size)
+                    arguments = [folder.name, *key, *network.operator]
+                    durations[f"put {name}"][kind].append(timed_command(network, "put", *arguments))
+                    durations[f"get {name}"][kind].append(timed_command(network, "get", *arguments, "--to=back"))
+                    require_equal(folder, network.root / "back")
+                    shutil.rmtree(network.root / "back")
+                    shutil.rmtree(folder)
+    print_header("median seconds (ratio to the plain rate)", "plain", "own key", "the cluster's keys")
+    for transfer, measured in durations.items():
+        medians = [median(measured[kind]) for kind in kinds]
+        print_row(transfer, *(f"{duration:.2f} ({medians[0] / duration:.2f})" for duration in medians))
 
 
 def measure_folders(options: Options) -> None:

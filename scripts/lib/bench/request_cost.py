@@ -59,11 +59,11 @@ def compare_security(options: Options) -> None:
         order = in_turn([True, False], number)
         for call in CALLS:
             for is_secure in order:
-                with deployed(binaries(), nodes=0, is_secure=is_secure) as network:
+                with deployed(binaries(), nodes=0, is_secure=is_secure, encrypts=False) as network:
                     report = fleet_load(network, call, f"--duration={options.seconds}s")
                 rates[call][is_secure].append(report["operations_per_second"])
         for is_secure in order:
-            with deployed(binaries(), is_secure=is_secure) as network:
+            with deployed(binaries(), is_secure=is_secure, encrypts=False) as network:
                 for name, rate in file_rates(network, options.files, options.mib):
                     rates[name][is_secure].append(rate)
     print_header("per second", "plain", "secure", "ratio")

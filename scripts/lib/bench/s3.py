@@ -51,6 +51,7 @@ class Column:
 COLUMNS = {
     "ours": Column("ZephyrFS", partial(start_ours, is_secure=False)),
     "secure": Column("ZephyrFS, secure", partial(start_ours, is_secure=True)),
+    "encrypted": Column("ZephyrFS, encrypted", partial(start_ours, is_secure=True, encrypts=True)),
     "minio": Column("MinIO", start_minio, "minio", "minio-server"),
     "garage": Column("Garage", partial(start_garage, syncs=True), "garage", "garage"),
     "garage-nosync": Column("Garage, no sync", partial(start_garage, syncs=False), "garage", "garage"),
@@ -146,6 +147,7 @@ def compare(options: Options) -> None:
 
     ours            three replicas, three nodes and a gateway
     secure          the same with TLS, tokens and tickets; S3 itself stays plain HTTP
+    encrypted       the same with a recovery key, so that it encrypts with the cluster's keys
     minio           four servers with one drive each, two for data and two for parity; needs minio
     garage          three nodes that sync before they answer; needs garage
     garage-nosync   the same without syncing, which is Garage's default

@@ -44,9 +44,9 @@ def connect(url: str, key: str = KEY, secret: str = SECRET) -> Any:
     return s3
 
 
-def start_ours(launcher: Launcher, is_secure: bool) -> System:
+def start_ours(launcher: Launcher, is_secure: bool, encrypts: bool = False) -> System:
     network = Deployment(launcher.binaries, launcher.root, launcher.stack)
-    network.begin(replicas=3, is_secure=is_secure)
+    network.begin(replicas=3, is_secure=is_secure, encrypts=encrypts)
     for _ in range(3):
         network.add_node()
     gateway = network.add_gateway()

@@ -56,7 +56,7 @@ def register_files(network: Deployment, token: str, files: int, chunks: int) -> 
 
 
 def measure_load(connections: int, files: int, chunks: int, writes: int) -> None:
-    with deployed(binaries(), is_secure=True) as network:
+    with deployed(binaries(), is_secure=True, encrypts=False) as network:
         forks, token, quiet = multiprocessing.get_context("fork"), network.token("client"), network.token("client")
         done = forks.Value("q")
 

@@ -137,6 +137,11 @@ def gateway_problems(objects: dict[str, Any]) -> Iterator[str]:
         yield "the gateways are not dual-stack"
     if pod["terminationGracePeriodSeconds"] <= int(variables["GATEWAY_SHUTDOWN_TIMEOUT"].removesuffix("s")):
         yield "a gateway is killed before its transfers may finish"
+    issued = objects.get("Certificate gateway-credential", {}).get("spec", {})
+    is_mounted = "gateway-credential.crt" in json.dumps(pod["volumes"])
+    has_credential = is_mounted and issued.get("subject") == {"organizations": ["zephyrfs:gateway-credential"]}
+    if "Certificate coordinator" in objects and not has_credential:
+        yield "the gateways have no credential, so they cannot decrypt public files"
     budget = objects.get("PodDisruptionBudget gateway")
     spreads = [constraint["labelSelector"] for constraint in pod.get("topologySpreadConstraints", [])]
     selectors = [budget["spec"]["selector"], *spreads] if budget and spreads else []

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from lib.manifests import alerts, chart, chart_relay, chart_values, compose, image, kustomization
+from lib.manifests import alerts, chart, chart_recovery, chart_relay, chart_values, compose, image, kustomization
 from lib.manifests.facts import Facts
 from lib.manifests.self_test import self_test
 
@@ -35,6 +35,7 @@ def chart_problems(root: Path) -> Iterator[str]:
     yield from chart_values.check(root, Facts(root))
     yield from chart.check(root, kustomizations(root), Facts(root))
     yield from chart_relay.check(root, Facts(root))
+    yield from chart_recovery.check(root)
 
 
 def check(root: Path) -> tuple[list[str], int]:
@@ -64,6 +65,8 @@ def check_one(root: Path, file: str) -> Iterable[str]:
         return alerts.check(root)
     if file == chart_relay.TEMPLATE:
         return chart_relay.check(root, Facts(root))
+    if file == chart_recovery.TEMPLATE:
+        return chart_recovery.check(root)
     if file.startswith(chart.CHART) or file == chart_values.README:
         return chart_problems(root)
     return check_kustomization(root, (root / file).parent)

@@ -300,6 +300,7 @@ VIOLATIONS = [
     (CHART, ' "storage-monitoring/networkpolicy"', "", "Prometheus cannot reach store"),
     (CHART, '$hosts := list "store" ', "$hosts := list ", "ServiceMonitor store expects a name"),
     (CHART, '"name" $id "role"', '"name" "store" "role"', "store-0 has no certificate for its id"),
+    ("k8s/chart/templates/recovery-key.yaml", 'if lookup "v1" "Secret" $namespace ""', "if true", "only renders"),
     ("k8s/chart/Chart.yaml", "\nversion: ", "\nversion: 9", "the version in Cargo.toml requires"),
     ("k8s/chart/values.yaml", "separateMachines: true", "separate: true", "additional properties 'separate'"),
     (CHART, '"name" "CLUSTER_REPLICAS"', '"name" "REPLICAS"', "StatefulSet coordinator differs from k8s/overlays/five"),

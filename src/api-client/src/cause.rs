@@ -50,6 +50,12 @@ pub enum Cause {
     OtherKey,
     /// The folder that a write demands does not exist.
     NoFolder,
+    /// The cluster encrypts, and an upload has plain content.
+    PlainRefused,
+    /// An upload is encrypted with a key of the cluster that is not the one for its folder. Fetch the key again.
+    StaleKey,
+    /// The source of a copy, move, join or restore has the key of another top-level folder. Read it, and store it again.
+    OtherFolderKey,
 }
 
 impl Cause {
@@ -94,6 +100,9 @@ impl Cause {
             "file encrypted" => Some(Self::FileEncrypted),
             "other key" => Some(Self::OtherKey),
             "no folder" => Some(Self::NoFolder),
+            "plain refused" => Some(Self::PlainRefused),
+            "stale key" => Some(Self::StaleKey),
+            "other folder key" => Some(Self::OtherFolderKey),
             _ => None,
         }
     }

@@ -156,6 +156,13 @@ impl Client {
         }
     }
 
+    /// Returns false if the coordinator cannot tell who this client is, because it has neither a token nor TLS.
+    #[doc(hidden)]
+    pub fn may_have_credentials(&self) -> bool {
+        let has_token = self.access.get().is_some_and(|access| access.token.is_some());
+        has_token || self.endpoints.urls().any(|url| url.starts_with("https:"))
+    }
+
     /// Sends all requests through `transport` instead of the network.
     #[must_use]
     pub fn over(mut self, transport: Arc<dyn Transport>) -> Self {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use tokio::time::sleep;
 use zephyrfs_proto::coordinator::{Directory, ListedReplica};
-use zephyrfs_tls::{ClientConfig, ClientFiles, TrustedAuthorities};
+use zephyrfs_tls::{ClientConfig, ClientFiles, Credentials, TrustedAuthorities};
 
 use crate::attempt::http_client;
 use crate::following::{AddressBook, Learned, Prober, Survey};
@@ -27,6 +27,8 @@ pub struct Replicas {
     /// `None` for the CAs of the system.
     authorities: Option<TrustedAuthorities>,
     client: RwLock<Arc<Client>>,
+    /// The program's own credentials, and a client with separate connections for them.
+    identified: Option<(Access, RwLock<Arc<Client>>)>,
     for_directory: reqwest::Client,
 }
 
@@ -56,6 +58,7 @@ impl Replicas {
             ))),
             for_directory: http_client(user_agent, TIMEOUT, INTERVAL * 3, &access)
                 .map_err(ClientError::HttpClient)?,
+            identified: None,
             explicit,
             user_agent,
             access,
@@ -66,6 +69,26 @@ impl Replicas {
     /// Returns the client for the current replicas.
     pub fn client(&self) -> Arc<Client> {
         Arc::clone(&self.client.read())
+    }
+
+    /// Sets the credentials of [`Self::identified_client`]. Their CAs are ignored.
+    pub fn set_credentials(&mut self, credentials: Credentials) -> Result<(), ClientError> {
+        let tls = credentials.files.config_with(self.authorities.clone(), PROTOCOL);
+        let access = Access {
+            tls: tls.map_err(ClientError::Tls)?,
+            token: credentials.token,
+        };
+        let client = Client::with_access(self.explicit.clone(), self.user_agent, access.clone());
+        self.identified = Some((access, RwLock::new(Arc::new(client))));
+        Ok(())
+    }
+
+    /// Like [`Self::client`], with the program's own credentials if it has some.
+    pub fn identified_client(&self) -> Arc<Client> {
+        match &self.identified {
+            Some((_, client)) => Arc::clone(&client.read()),
+            None => self.client(),
+        }
     }
 
     /// Returns a configuration that trusts the current CAs.
@@ -119,8 +142,15 @@ impl Replicas {
             return;
         }
         let endpoints = urls.join(",");
-        match endpoints.parse() {
+        match endpoints.parse::<Endpoints>() {
             Ok(parsed) => {
+                if let Some((access, client)) = &self.identified {
+                    *client.write() = Arc::new(Client::with_access(
+                        parsed.clone(),
+                        self.user_agent,
+                        access.clone(),
+                    ));
+                }
                 *self.client.write() =
                     Arc::new(Client::with_access(parsed, self.user_agent, self.access.clone()));
                 tracing::info!(endpoints, "Learned the replicas of the cluster");

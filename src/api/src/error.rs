@@ -120,6 +120,9 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
             failure(Code::FailedPrecondition, StatusCode::CONFLICT, "file encrypted")
         }
         ServiceError::OtherKey { .. } => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "other key"),
+        ServiceError::PlainRefused { .. } => {
+            failure(Code::FailedPrecondition, StatusCode::CONFLICT, "plain refused")
+        }
         ServiceError::NoFolder { .. } => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "no folder"),
         ServiceError::ClusterRefused { .. } => {
             domain_error(Code::FailedPrecondition, StatusCode::CONFLICT, "refused")
@@ -276,6 +279,11 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
             StatusCode::INSUFFICIENT_STORAGE,
             "history full",
         ),
+        Rejection::KeysUnchanged { .. } => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "refused"),
+        Rejection::OtherFolderKey { .. } => {
+            failure(Code::FailedPrecondition, StatusCode::CONFLICT, "other folder key")
+        }
+        Rejection::StaleKey { .. } => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "stale key"),
         Rejection::LinkFull => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "link full"),
         Rejection::QuotaPending { .. } => retryable(
             Code::Unavailable,

@@ -5,6 +5,8 @@
 //!
 //! Internal: any release may change this crate, except for what `zephyrfs-client` exposes.
 
+mod master;
+
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -14,6 +16,8 @@ use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use ring::hmac;
 use ring::rand::SystemRandom;
 
+pub use master::{MasterSecret, WrappingKey};
+
 /// Bytes of content in a frame. The last frame of a chunk may have fewer.
 pub const FRAME: usize = 1 << 20;
 /// Bytes that a frame adds.
@@ -21,6 +25,8 @@ pub const TAG: usize = 16;
 /// Start of the hash of an encrypted file.
 pub const SEAL_PREFIX: &str = "enc1-";
 const KEY_PREFIX: &str = "zfk1_";
+/// Start of the id of a key that the cluster keeps. It is no hex digit, so no own key has it.
+const CLUSTER_MARK: &str = "k";
 
 /// With a fixed nonce, this mode reveals only which frames are equal. AES-SIV does the same at a quarter of the speed.
 const NONCE: [u8; 12] = [0; 12];
@@ -40,12 +46,34 @@ pub fn key_id_of(file_hash: &str) -> Option<&str> {
     file_hash.strip_prefix(SEAL_PREFIX)?.split('-').next()
 }
 
+/// Like [`key_id_of`], if the key is a user's own.
+pub fn own_key_id_of(file_hash: &str) -> Option<&str> {
+    key_id_of(file_hash).filter(|id| !id.starts_with(CLUSTER_MARK))
+}
+
+/// Like [`key_id_of`], if the cluster keeps the key.
+pub fn cluster_key_id_of(file_hash: &str) -> Option<&str> {
+    key_id_of(file_hash).filter(|id| id.starts_with(CLUSTER_MARK))
+}
+
+/// Returns the top-level name whose key the cluster issues for a file: `photos` for `photos/a/b`, and for the file `photos`.
+///
+/// A leading slash belongs to the name. Files without a name, whose id is their hash, share the name [`SEAL_PREFIX`].
+pub fn key_folder_of(file_id: &str) -> &str {
+    match file_id.match_indices('/').find(|(at, _)| *at > 0) {
+        Some((at, _)) => &file_id[..at],
+        None if file_id.starts_with(SEAL_PREFIX) => SEAL_PREFIX,
+        None => file_id,
+    }
+}
+
 /// A secret with which a client encrypts files. It is never shown.
 #[derive(Clone)]
 pub struct EncryptionKey(Arc<Derived>);
 
 struct Derived {
     id: String,
+    secret: [u8; 32],
     cipher: [u8; 32],
     mac: hmac::Key,
     boundaries: [u8; 32],
@@ -77,14 +105,26 @@ impl EncryptionKey {
         let secret: [u8; 32] = ring::rand::generate(&SystemRandom::new())
             .map_err(|_| CipherError::NoRandomness)?
             .expose();
-        Ok(format!(
-            "{KEY_PREFIX}{}_{}",
-            Self::derive(&secret).id(),
-            HEX.encode(&secret)
-        ))
+        Ok(Self::derive(&secret, "").expose_text())
     }
 
-    fn derive(secret: &[u8]) -> Self {
+    /// Returns the key with this secret, marked as one that the cluster keeps.
+    pub fn of_cluster(secret: &[u8; 32]) -> Self {
+        Self::derive(secret, CLUSTER_MARK)
+    }
+
+    /// Returns true if the cluster keeps the key, and false if it is a user's own.
+    pub fn is_of_cluster(&self) -> bool {
+        self.id().starts_with(CLUSTER_MARK)
+    }
+
+    /// Returns the text of the key, which contains its secret.
+    #[doc(hidden)]
+    pub fn expose_text(&self) -> String {
+        format!("{KEY_PREFIX}{}_{}", self.id(), HEX.encode(&self.0.secret))
+    }
+
+    fn derive(secret: &[u8; 32], mark: &str) -> Self {
         // HKDF-Expand for one block.
         let expand = |label: &str| {
             hmac::sign(
@@ -98,7 +138,8 @@ impl EncryptionKey {
         boundaries.copy_from_slice(expand("boundaries").as_ref());
         Self(Arc::new(Derived {
             boundaries,
-            id: HEX.encode(&expand("id").as_ref()[..8]),
+            id: format!("{mark}{}", HEX.encode(&expand("id").as_ref()[..8])),
+            secret: *secret,
             cipher,
             mac: hmac::Key::new(hmac::HMAC_SHA256, expand("mac").as_ref()),
         }))
@@ -193,12 +234,13 @@ impl FromStr for EncryptionKey {
 
     fn from_str(text: &str) -> Result<Self, CipherError> {
         let parse = |(id, secret): (&str, &str)| {
-            Some(Self::derive(
-                &HEX.decode(secret.as_bytes())
-                    .ok()
-                    .filter(|secret| secret.len() == 32)?,
-            ))
-            .filter(|key| key.id() == id)
+            let secret = HEX.decode(secret.as_bytes()).ok()?.try_into().ok()?;
+            let mark = if id.starts_with(CLUSTER_MARK) {
+                CLUSTER_MARK
+            } else {
+                ""
+            };
+            Some(Self::derive(&secret, mark)).filter(|key| key.id() == id)
         };
         text.trim()
             .strip_prefix(KEY_PREFIX)
@@ -216,7 +258,9 @@ impl fmt::Debug for EncryptionKey {
 
 #[cfg(test)]
 mod tests {
-    use super::{EncryptionKey, FRAME, content_size, stored_size};
+    use super::{
+        EncryptionKey, FRAME, cluster_key_id_of, content_size, key_folder_of, own_key_id_of, stored_size,
+    };
 
     fn key() -> EncryptionKey {
         EncryptionKey::generate().unwrap().parse().unwrap()
@@ -253,6 +297,33 @@ mod tests {
         key.check(&seal, [one, two]).unwrap();
         for wrong in [vec![two, one], vec![one], vec![], vec![(one.0, 30), (two.0, 20)]] {
             assert!(key.check(&seal, wrong).is_err());
+        }
+    }
+
+    #[test]
+    fn hash_and_text_tell_a_cluster_key_from_an_own_one() {
+        let (own, kept) = (key(), EncryptionKey::of_cluster(&[7; 32]));
+        let parsed: EncryptionKey = kept.expose_text().parse().unwrap();
+        assert!(parsed.is_of_cluster() && !own.is_of_cluster());
+        assert_eq!(parsed.seal([]), kept.seal([]));
+        assert_eq!(cluster_key_id_of(&kept.seal([])), Some(kept.id()));
+        assert_eq!(own_key_id_of(&kept.seal([])), None);
+        assert_eq!(cluster_key_id_of(&own.seal([])), None);
+        assert_eq!(own_key_id_of(&own.seal([])), Some(own.id()));
+    }
+
+    #[test]
+    fn key_belongs_to_the_top_level_name() {
+        for (id, name) in [
+            ("photos/a/b", "photos"),
+            ("photos/", "photos"),
+            ("photos", "photos"),
+            ("/photos/a", "/photos"),
+            ("ä/b", "ä"),
+            ("enc1-k12-34", "enc1-"),
+            ("enc1-notes/a", "enc1-notes"),
+        ] {
+            assert_eq!(key_folder_of(id), name);
         }
     }
 

@@ -11,7 +11,8 @@ use zephyrfs_proto::rest::{RevokeCertificateRequest, Success};
 use zephyrfs_runtime::prefix;
 use zephyrfs_runtime::text;
 use zephyrfs_tls::{
-    Authority, Grant, Issued, REPLICA, Request, Role, TlsError, read_certificates, write_whole,
+    Authority, GATEWAY_CREDENTIAL, Grant, Issued, REPLICA, Request, Role, TlsError, read_certificates,
+    write_whole,
 };
 
 use crate::arguments::ClientArgs;
@@ -212,7 +213,7 @@ fn create(dir: &Path, subject: NewCertificate, output: &mut Output<'_>) -> Resul
             issue(dir, name, options, |old| same_role(old, REPLICA))?
         }
         NewCertificate::Gateway { name, options } => {
-            issue(dir, name, options, |old| same_role(old, "gateway"))?
+            issue(dir, name, options, |old| same_role(old, Role::Gateway.as_str()))?
         }
         NewCertificate::Node { name, options } => {
             issue(dir, name, options, |old| same_role(old, Role::Node.as_str()))?
@@ -287,7 +288,8 @@ fn client_role(
     output: &mut Output<'_>,
 ) -> Result<String, CliError> {
     let old = old.map_or(Ok(Role::Client.into()), |old| {
-        Grant::parse(old).ok_or_else(|| other_kind(old))
+        let grant = Grant::in_certificate(old).filter(|_| old != REPLICA);
+        grant.ok_or_else(|| other_kind(old))
     })?;
     let problem = if prefixes.is_some() {
         "--prefix needs the role viewer or client"
@@ -305,6 +307,9 @@ fn client_role(
         output.note(&display::escaped(&format!(
             "like the old certificate, this one covers all ids that start with {start}; add --prefix to limit it to the folder"
         )));
+    }
+    if grant.role == Role::Gateway {
+        return Ok(GATEWAY_CREDENTIAL.to_owned());
     }
     Ok(grant.to_string())
 }

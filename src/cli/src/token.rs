@@ -1,9 +1,11 @@
 //! `coordinator token`: creates, lists and revokes tokens.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use zephyrfs_cipher::key_folder_of;
 use zephyrfs_proto::rest::{CreateTokenRequest, CreatedToken, Success, TokenRecord};
 use zephyrfs_tls::{Role, token_id};
 
@@ -87,12 +89,21 @@ impl TokenAction {
                 };
                 let render = |created: CreatedToken| display::text(&created.token) + "\n";
                 session.show(api.create_token(&request), render).await?;
-                let opens_all = request.prefixes.is_empty() && matches!(role, Role::Client | Role::Viewer);
                 // Scripts often read both streams as one.
-                if opens_all && session.output.format() == Format::Table {
+                if session.output.format() != Format::Table {
+                    return Ok(());
+                }
+                if request.prefixes.is_empty() && matches!(role, Role::Client | Role::Viewer) {
                     session.output.note(
                         "this token opens all files; to limit a token to a folder, create it with --prefix",
                     );
+                }
+                for folder in partly_opened_folders(&request.prefixes) {
+                    session.output.note(&format!(
+                        "if the cluster encrypts, this token gets the key of all of {}, so its holder could decrypt the rest of that \
+                         folder on a storage node's disk; to prevent that, give them a top-level folder",
+                        display::escaped(folder)
+                    ));
                 }
                 Ok(())
             }
@@ -105,6 +116,20 @@ impl TokenAction {
             }
         }
     }
+}
+
+/// Returns the top-level folders of which these prefixes cover only a part.
+fn partly_opened_folders(prefixes: &[String]) -> BTreeSet<&str> {
+    let mut partly = BTreeSet::new();
+    let mut wholly = BTreeSet::new();
+    for prefix in prefixes {
+        let folder = key_folder_of(prefix);
+        match prefix.strip_prefix(folder) {
+            Some("" | "/" | "/*") => wholly.insert(folder),
+            _ => partly.insert(folder),
+        };
+    }
+    &partly - &wholly
 }
 
 /// The token is in the fragment of the link, which browsers send to no server.

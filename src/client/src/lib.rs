@@ -19,6 +19,7 @@
 mod catalog;
 mod content;
 mod get;
+mod in_place;
 mod local;
 #[doc(hidden)]
 pub mod proxy;
@@ -35,6 +36,7 @@ pub use catalog::restore::RestoreOptions;
 pub use content::keys::read_key;
 pub use content::names::escape;
 pub use content::{MAX_CHUNK, chunking};
+pub use in_place::InPlaceReport;
 pub use local::get::{GetOptions, ReadFiles};
 pub use local::put::exclusions::Exclusions;
 pub use local::put::local_files::LocalFiles;

@@ -9,15 +9,19 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderMap};
-use zephyrfs_api_client::{Api, ClientError, Endpoints, NodeClient, Replicas, Token};
+use zephyrfs_api_client::{Api, Client, ClientError, Endpoints, NodeClient, Replicas, Token};
 use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_proto::coordinator::{ChunkOnNode, FileRecord, GetFileInfoResponse};
+use zephyrfs_proto::rest::FileChange;
+use zephyrfs_tls::Credentials;
 
 pub use crate::catalog::batches::{ANY_NAME, change_files, find_first_files};
+use crate::catalog::dry_run::Planned;
 pub use crate::catalog::rules::encryption::is_encrypted;
 pub use crate::catalog::rules::moves::MoveRules;
 pub use crate::catalog::rules::policies::{PolicyChange, PolicyComparison};
 pub use crate::content::budget::{Budget, BudgetSizes, SPOOL_UNIT, TransitSizes};
+pub use crate::content::digests::{derived_etag, first_hash};
 pub use crate::content::names::{has_other_forms, unescape};
 pub use crate::content::spool::Spool;
 pub use crate::get::id_check::IdCheck;
@@ -30,7 +34,9 @@ pub use crate::put::stream::{
     Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamTarget, StreamWriter,
 };
 pub use crate::put::writer::MAX_SMALL_FILE;
+use crate::report::Outcome;
 use crate::transfer::Transfer;
+pub use crate::transfer::cluster_keys::FileKeys;
 use crate::transfer::files::{Files, Proxied};
 use crate::transfer::shortcuts::FirstChunk;
 use crate::transfer::upcoming::UpcomingReads;
@@ -92,6 +98,11 @@ impl Proxy {
         self
     }
 
+    /// Sets the proxy's own credentials. Only the [caller for public files](Self::public_caller) uses them.
+    pub fn set_credentials(&mut self, credentials: Credentials) -> Result<(), ClientError> {
+        self.replicas.set_credentials(credentials)
+    }
+
     /// Learns new replicas and CAs for ever. Returns at once without TLS.
     pub async fn follow_cluster(&self) {
         self.replicas.follow().await;
@@ -104,6 +115,20 @@ impl Proxy {
 
     /// Acts with a token. `forwarded_for` lists the caller's addresses, as the header `X-Forwarded-For` does.
     pub fn caller(&self, token: Option<Token>, forwarded_for: Option<String>) -> Caller {
+        self.caller_through(&self.replicas.client(), token, forwarded_for)
+    }
+
+    /// Acts for a stranger, who can only [look up](Caller::look_up_to_read), [open](Caller::open) and [read](Caller::read) public
+    /// files. For those under a key of the cluster, the proxy needs credentials with the role `gateway`.
+    pub fn public_caller(&self, forwarded_for: Option<String>) -> Caller {
+        let mut caller = self.caller_through(&self.replicas.identified_client(), None, forwarded_for);
+        if let Some(proxied) = &mut caller.files.proxied {
+            proxied.is_public = true;
+        }
+        caller.into_visitor()
+    }
+
+    fn caller_through(&self, client: &Client, token: Option<Token>, forwarded_for: Option<String>) -> Caller {
         let has_token = token.is_some();
         let mut headers = HeaderMap::from_iter(token.map(|token| (AUTHORIZATION, token.header())));
         if let Some(Ok(addresses)) = forwarded_for.map(TryInto::try_into) {
@@ -114,7 +139,7 @@ impl Proxy {
                 has_token,
                 ..self.common.clone()
             }),
-            client: Arc::new(self.replicas.client().for_caller(headers)),
+            client: Arc::new(client.for_caller(headers)),
             ..self.files.clone()
         };
         Caller {
@@ -126,15 +151,6 @@ impl Proxy {
 }
 
 impl Caller {
-    /// Limits a caller to public files. It can then only [look them up](Self::look_up_to_read) and [read](Self::read) them.
-    #[must_use]
-    pub fn only_public(mut self) -> Self {
-        if let Some(proxied) = &mut self.files.proxied {
-            proxied.is_public = true;
-        }
-        self.into_visitor()
-    }
-
     /// Makes the reads of a caller count against the share of the nodes' traffic that visitors have.
     #[must_use]
     pub fn into_visitor(mut self) -> Self {
@@ -177,7 +193,53 @@ impl Caller {
         self.files.api()
     }
 
-    /// Prepares to write a file, or the entry of a folder.
+    /// Returns the key with which this id is written now: the proxy's own, or the cluster's. `None` if content is stored plain, or if
+    /// the caller may not write the id. All callers share a cache of keys, so the answer says nothing about the caller's rights.
+    pub async fn key_for_writing(&self, id: &str) -> Result<Option<EncryptionKey>, ClientError> {
+        if let Some(own) = self.files.keys.for_writing() {
+            return Ok(Some(own.clone()));
+        }
+        let keys = Transfer::new(&self.files).keys_to_write(&[id]).await?;
+        Ok(keys.into_values().next())
+    }
+
+    /// Like [`Self::key_for_writing`], after a refusal with the cause `StaleKey` or `PlainRefused`. It bypasses and updates the cache.
+    pub async fn fresh_key_for_writing(&self, id: &str) -> Result<Option<EncryptionKey>, ClientError> {
+        if let Some(own) = self.files.keys.for_writing() {
+            return Ok(Some(own.clone()));
+        }
+        if !self.files.may_get_keys() {
+            return Ok(None);
+        }
+        Transfer::new(&self.files).fresh_key_to_write(id).await
+    }
+
+    /// Returns the keys of files with these ids and hashes, which the caller must have looked up or listed. Only keys that are not
+    /// cached cost a request.
+    pub async fn keys_for_reading(&self, files: &[(&str, &str)]) -> Result<FileKeys, ClientError> {
+        Transfer::new(&self.files).keys_to_read(files).await
+    }
+
+    /// Like [`change_files`], also between top-level names. The first move of a renamed top-level folder hands over its keys. Other
+    /// files that need another key are read and stored again, which takes as long as their transfer.
+    pub async fn change_files(
+        &self,
+        changes: Vec<FileChange>,
+        names: &str,
+        budget: &Budget,
+    ) -> Vec<Result<Outcome, ClientError>> {
+        let transfer = Transfer::new(&self.files);
+        // The sizes are unknown here, so the coordinator judges the quota of each file by itself.
+        let plan = |change| Planned {
+            change,
+            size: 0,
+            expected: Outcome::New,
+        };
+        let planned = changes.into_iter().map(plan).collect();
+        Box::pin(transfer.make_changes(planned, names, Some(budget))).await
+    }
+
+    /// Prepares to write a file, or the entry of a folder. The writer gets its key by itself.
     pub fn writer(&self, target: StreamTarget, budget: &Budget) -> Result<StreamWriter, ClientError> {
         StreamWriter::for_proxy(&self.files, target, budget)
     }
@@ -197,6 +259,11 @@ impl Caller {
     /// Checks that a file can be read with the keys of the proxy.
     pub fn layout(&self, record: FileRecord) -> Result<Layout, ClientError> {
         Layout::of(record, false, &self.files.keys)
+    }
+
+    /// Checks that a file which the caller has looked up can be read, with a key of the proxy or of the cluster.
+    pub async fn open(&self, record: FileRecord) -> Result<Layout, ClientError> {
+        Transfer::new(&self.files).layout(record, false).await
     }
 
     /// Yields the verified bytes of a range of a file.

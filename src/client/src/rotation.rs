@@ -1,13 +1,9 @@
 //! Encrypts stored files with the first key. Each one is read from the nodes and stored again, one segment at a time.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use tokio::sync::Semaphore;
 use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
@@ -16,13 +12,12 @@ use zephyrfs_runtime::panics::blocking;
 
 use crate::catalog::key_usage::{KeyUse, visit_current};
 use crate::content::attributes::Kind;
-use crate::content::budget::{Budget, BudgetSizes};
 use crate::content::chunking::ChunkFormat;
+use crate::content::digests::{self, DIGESTS};
 use crate::content::keys::content_size;
-use crate::content::spool::Spool;
 use crate::get::layout::Layout;
 use crate::get::reader::{ChunkOwner, Reader};
-use crate::get::to_stream::VerifiedBytes;
+use crate::get::segments::Segments;
 use crate::put::chunker::{Chunker, Cut, Schedule};
 use crate::put::content::HashedFile;
 use crate::put::options::StoreOptions;
@@ -36,14 +31,11 @@ use crate::transfer::files::Files;
 /// Files run side by side while they have at most this many MiB together. A larger one runs alone.
 const MIB_AT_ONCE: u32 = 16;
 
-/// The value of the metadata in which a gateway keeps the ETag. It is encrypted with the file's key, and encoded in Base64.
-const DIGESTS: &str = "digests";
-
-/// Options of [`Files::rotate_key`].
+/// Options of [`Files::rotate_key`] and [`Files::encrypt_in_place`].
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct RotateOptions {
-    /// Also encrypt the files that are not encrypted.
+    /// With an own key, also encrypt the files that have none. In place, also those whose policy makes encryption optional.
     pub include_plain: bool,
     /// Change nothing, and report what would happen.
     pub dry_run: bool,
@@ -55,7 +47,7 @@ impl Files {
     /// Each file keeps its attributes and metadata, and is replaced atomically unless it has changed meanwhile. Kept versions
     /// still need their old keys. Repeating the call continues with the remaining files.
     ///
-    /// In the report, files that already had the key are `Unchanged`, and plain files that were left alone are `Skipped`.
+    /// In the report, files that already had the key are `Unchanged`, and files without an own key that were left alone are `Skipped`.
     ///
     /// # Errors
     /// `Invalid`, `NotFound`, `Rejected` or the error of a request if nothing was tried. The report has the failures of single files.
@@ -64,12 +56,12 @@ impl Files {
             let advice = "there is no key; name the new one with --encryption-key, and then the old ones";
             return Err(ClientError::Invalid(advice.to_owned()));
         };
+        let for_reading = self.clone().with_unencrypted(options.include_plain);
         // Only the writer reports progress.
-        let for_reading = self.clone().with_progress(|_, _| {});
+        let for_reading = for_reading.with_progress(|_, _| {});
         let rotation = Rotation {
             writer: Writer::new(self, &StoreOptions::default(), None).await?,
             reader: Reader::new(&for_reading, ChunkOwner::CurrentFile),
-            files: self.clone().with_unencrypted(options.include_plain),
             key,
             options,
             free_mib: Semaphore::new(MIB_AT_ONCE as usize),
@@ -111,8 +103,6 @@ impl Files {
 struct Rotation<'r> {
     writer: Writer,
     reader: Reader,
-    /// Has the keys for reading.
-    files: Files,
     /// The new key.
     key: &'r EncryptionKey,
     options: &'r RotateOptions,
@@ -124,19 +114,14 @@ impl Rotation<'_> {
     fn reason_to_leave(&self, key_id: Option<&str>) -> Option<Outcome> {
         match key_id {
             Some(id) if id == self.key.id() => Some(Outcome::Unchanged),
-            None if !self.options.include_plain => Some(Outcome::Skipped),
-            _ => None,
+            Some(id) if !id.starts_with('k') => None,
+            _ => (!self.options.include_plain).then_some(Outcome::Skipped),
         }
     }
 
     async fn rotate(&self, listed: &KeyUse) -> Result<Outcome, ClientError> {
         let id = &listed.id;
-        // Readers check such an id against the content, so they would refuse the file afterwards.
-        if key_id_of(id).is_some() && id.len() == self.key.seal([]).len() {
-            return Err(ClientError::Refused(format!(
-                "{id} is an id that depends on the file's key; give the file a name with `coordinator file move` first"
-            )));
-        }
+        check_id_survives(id)?;
         let mib = listed.size.div_ceil(1 << 20).clamp(1, MIB_AT_ONCE.into());
         let memory = self.free_mib.acquire_many(mib as u32).await;
         let _memory = memory.map_err(|_closed| ClientError::Aborted)?;
@@ -149,7 +134,7 @@ impl Rotation<'_> {
             return Ok(outcome);
         }
         // An id that is a hash stays valid, and readers go on checking it.
-        let layout = Layout::of(file.clone(), true, &self.files.keys)?;
+        let layout = self.reader.transfer.layout(file.clone(), true).await?;
         if self.options.dry_run {
             return Ok(Outcome::Replaced);
         }
@@ -171,21 +156,22 @@ impl Rotation<'_> {
         layout: Layout,
         parts: &mut Parts<'_>,
     ) -> Result<(), ClientError> {
-        let old_key = self.files.keys.for_reading(&file.file_hash)?;
+        let old_key = layout.key();
+        let mut metadata = file.metadata.clone();
+        // They get the new key, so that the ETag stays the same, and stays secret.
+        let digests = metadata
+            .get(DIGESTS)
+            .and_then(|stored| digests::open(stored, old_key));
+        if digests.is_some() {
+            metadata.remove(DIGESTS);
+        }
         let limits = &self.writer.limits();
         // With the same chunk size, the next `put` of the local file finds it unchanged.
         let largest_chunk = layout.stored_chunks().map(|(_, size)| size).max().unwrap_or(0);
         let chunk_size = content_size(old_key, largest_chunk).min(limits.max_chunk_size.unsigned_abs());
         let mut chunker = Chunker::new(Schedule::Pipe, Some(chunk_size), limits);
 
-        let size = file.file_size.unsigned_abs();
-        let read_budget = Budget::new(BudgetSizes::PIPE_OUTPUT);
-        let mut content = Content {
-            stream: self.reader.stream(Arc::new(layout), 0..size, &read_budget),
-            unused: Bytes::new(),
-            remaining: size,
-            budget: Budget::new(BudgetSizes::PIPE_INPUT),
-        };
+        let mut content = Segments::of(&self.reader, Arc::new(layout), None);
         let last_segment = loop {
             let reading = self.next_segment(file, &mut content, chunker.next_cut());
             let segment = parts.keep_alive(reading).await??;
@@ -204,7 +190,8 @@ impl Rotation<'_> {
         let ending = Ending {
             condition: Condition::Hash(file.file_hash.clone()),
             content_type: file.content_type.clone(),
-            metadata: metadata_for(self.key, old_key, file.metadata.clone())?,
+            metadata,
+            digests,
             ..Ending::default()
         };
         // The hash of an encrypted file is made from its chunks, not from its content.
@@ -216,7 +203,7 @@ impl Rotation<'_> {
     async fn next_segment(
         &self,
         file: &FileRecord,
-        content: &mut Content,
+        content: &mut Segments,
         cut: Cut,
     ) -> Result<HashedFile, ClientError> {
         let spool = content.take(cut.segment_size).await?;
@@ -238,33 +225,6 @@ impl Rotation<'_> {
     }
 }
 
-/// The decrypted content of a file.
-struct Content {
-    stream: VerifiedBytes,
-    /// Bytes that the stream has yielded beyond the last segment.
-    unused: Bytes,
-    /// Number of bytes that are not in a segment yet.
-    remaining: u64,
-    budget: Budget,
-}
-
-impl Content {
-    /// Returns the next `size` bytes, or the rest.
-    async fn take(&mut self, size: u64) -> Result<Spool, ClientError> {
-        let size = size.min(self.remaining);
-        let mut spool = Spool::new(&self.budget, size);
-        while spool.size() < size {
-            if self.unused.is_empty() {
-                self.unused = self.stream.try_next().await?.ok_or(ClientError::Aborted)?;
-            }
-            let length = (size - spool.size()).min(self.unused.len() as u64);
-            spool.push(&self.unused.split_to(length as usize)).await?;
-        }
-        self.remaining -= size;
-        Ok(spool)
-    }
-}
-
 fn has_same_details(one: &FileRecord, other: &FileRecord) -> bool {
     one.attributes == other.attributes
         && one.content_type == other.content_type
@@ -277,29 +237,13 @@ fn changed(id: &str) -> ClientError {
     ))
 }
 
-/// Returns the metadata for the file under its new key, so that its ETag stays the same, and stays secret.
-fn metadata_for(
-    new_key: &EncryptionKey,
-    old_key: Option<&EncryptionKey>,
-    mut metadata: HashMap<String, String>,
-) -> Result<HashMap<String, String>, ClientError> {
-    // Other clients can store any text under this name.
-    if let Some(stored) = metadata.get_mut(DIGESTS)
-        && let Some(digests) = read_digests(stored, old_key)
-    {
-        let encrypted = new_key
-            .encrypt(&digests)
-            .map_err(|error| ClientError::Unsupported(error.to_string()))?;
-        *stored = BASE64_STANDARD.encode(encrypted);
+/// Refuses a file whose id is its encrypted hash. Readers check that against the content, so they would refuse it under another key.
+pub(crate) fn check_id_survives(id: &str) -> Result<(), ClientError> {
+    let mac = id.rsplit('-').next().unwrap_or_default();
+    if key_id_of(id).is_some() && blake3::Hash::from_hex(mac).is_ok() {
+        return Err(ClientError::Refused(format!(
+            "{id} is an id that depends on the file's key; give the file a name with `coordinator file move` first"
+        )));
     }
-    Ok(metadata)
-}
-
-fn read_digests(stored: &str, key: Option<&EncryptionKey>) -> Option<Vec<u8>> {
-    let Some(key) = key else {
-        return Some(stored.into());
-    };
-    let mut digests = BASE64_STANDARD.decode(stored).ok()?;
-    key.decrypt(&mut digests).ok()?;
-    Some(digests)
+    Ok(())
 }

@@ -37,7 +37,7 @@ impl Files {
             )));
         }
         Ok(StoredFile {
-            layout: Arc::new(Layout::of(record.clone(), false, &self.keys)?),
+            layout: Arc::new(reader.transfer.layout(record.clone(), false).await?),
             record,
             reader,
         })

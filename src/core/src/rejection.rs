@@ -299,6 +299,32 @@ pub enum Rejection {
         /// Size that the request adds.
         growth: ByteSize,
     },
+    /// The keys of the cluster cannot be changed like this.
+    #[error("{reason}")]
+    #[serde(rename = "KeysUnchanged@17")]
+    KeysUnchanged {
+        /// The rule and the next step, in words.
+        reason: String,
+    },
+    /// Content would get a name that does not own its key.
+    #[error(
+        "{file} cannot share this content, because it is encrypted with the key of another top-level folder; read it and store \
+         it again, as `coordinator file copy` and `file move` do from release 0.20 on"
+    )]
+    #[serde(rename = "OtherFolderKey@17")]
+    OtherFolderKey {
+        /// The target.
+        file: FileId,
+    },
+    /// An upload has a key that is not the one of its folder.
+    #[error(
+        "{file} is not encrypted with the current key of its folder; get that key, and store the file again"
+    )]
+    #[serde(rename = "StaleKey@17")]
+    StaleKey {
+        /// Id of the file.
+        file: FileId,
+    },
 }
 
 fn describe_full_history(

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::row::Usage;
 use crate::row::{
-    ChunkRow, ClusterRow, CopyState, FileRow, HeartbeatRow, NamedRow, NodeRow, Policies, ReleaseRow,
-    RequestRow, TaskRow, TokenRow,
+    ChunkRow, ClusterRow, CopyState, FileRow, FolderKeys, HeartbeatRow, KeyRecord, NamedRow, NodeRow,
+    Policies, ReleaseRow, RequestRow, TaskRow, TokenRow, WrappedSecret,
 };
 use crate::units::Timestamp;
 
@@ -96,6 +96,29 @@ impl View {
     pub fn token(&self, id: &str) -> Option<&TokenRow> {
         match self.named.get(id)? {
             NamedRow::Token(token) => Some(token),
+            _ => None,
+        }
+    }
+
+    /// Returns the master secret, if the cluster encrypts.
+    pub fn master_secret(&self) -> Option<&WrappedSecret> {
+        match self.key_record(WrappedSecret::ID)? {
+            KeyRecord::Master(secret) => Some(secret),
+            _ => None,
+        }
+    }
+
+    /// Returns the keys of a top-level name; `None` if it has only its first one.
+    pub fn folder_keys(&self, name: &str) -> Option<&FolderKeys> {
+        match self.key_record(&FolderKeys::id_of(name))? {
+            KeyRecord::Folder(keys) => Some(keys),
+            _ => None,
+        }
+    }
+
+    fn key_record(&self, id: &str) -> Option<&KeyRecord> {
+        match self.named.get(id)? {
+            NamedRow::Keys(row) => Some(&row.record),
             _ => None,
         }
     }

@@ -35,7 +35,7 @@ pub(crate) struct Args {
     /// File from `coordinator key create` that all gateways share, for links and S3 keys [default: links end with this process]
     #[arg(long, env = "GATEWAY_KEY_FILE", value_name = "FILE")]
     pub(crate) gateway_key: Option<PathBuf>,
-    /// Another file from `coordinator key create`; can be repeated. The first key encrypts, and all of them decrypt
+    /// Another file from `coordinator key create`; can be repeated. The first key encrypts instead of the cluster's keys, and all of them decrypt
     #[arg(
         long,
         env = "GATEWAY_ENCRYPTION_KEY_FILE",
@@ -43,7 +43,10 @@ pub(crate) struct Args {
         value_delimiter = ','
     )]
     pub(crate) encryption_key: Vec<PathBuf>,
-    /// With --encryption-key, also serve plain files. Without one, let them replace or join encrypted files
+    /// The gateway's own credential with the role `gateway`, to decrypt public files: NAME.crt with NAME.key beside it, or a file with a token [default: gateway-credential.crt beside --ca-file, if it exists]
+    #[arg(long, env = "GATEWAY_CREDENTIAL_FILE", value_name = "FILE")]
+    pub(crate) credential: Option<PathBuf>,
+    /// With --encryption-key, also serve plain files and those under the cluster's keys. Without one, let those replace or join files under a user's own key
     #[arg(long, env = "GATEWAY_ALLOW_UNENCRYPTED")]
     pub(crate) allow_unencrypted: bool,
     /// Zone of this machine; chunks are read from the nearest working node

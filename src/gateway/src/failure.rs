@@ -72,8 +72,8 @@ pub(crate) struct Failure {
     pub(crate) header: Option<(&'static str, String)>,
     /// The message is made of sentences that a page can show as they are.
     is_for_people: bool,
-    /// Deleting files would not help.
-    is_history_full: bool,
+    /// The coordinator's reason for a refusal.
+    pub(crate) cause: Option<Cause>,
 }
 
 impl Code {
@@ -83,7 +83,7 @@ impl Code {
             message: message.to_string(),
             header: None,
             is_for_people: false,
-            is_history_full: false,
+            cause: None,
         }
     }
 
@@ -143,6 +143,11 @@ impl Failure {
     /// Converts the error of a transfer, in whose course the SDK makes requests of its own.
     pub(crate) fn of_transfer(error: ClientError) -> Self {
         match error.status() {
+            // The key has changed in the middle of the body. A new attempt gets the new one.
+            _ if matches!(error.cause(), Some(Cause::StaleKey | Cause::PlainRefused)) => Self {
+                cause: error.cause(),
+                ..Code::ServiceUnavailable.with(error)
+            },
             _ if error.cause().is_some_and(Cause::is_rule) => error.into(),
             // These are not about the client's file: an upload has ended or lacks copies. Clients must try again.
             Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT) => Code::ServiceUnavailable.with(error),
@@ -154,7 +159,7 @@ impl Failure {
     pub(crate) fn for_people(&self) -> String {
         let sentences = match self.code {
             _ if self.is_for_people => &self.message,
-            _ if self.is_history_full => {
+            _ if self.cause == Some(Cause::HistoryFull) => {
                 "Deleted files and earlier versions have used up their space, so deleting files does not help. Wait until they expire, or ask the operator of the network to purge them or to give them more space."
             }
             Code::Unauthenticated => {
@@ -239,7 +244,7 @@ impl From<ClientError> for Failure {
                 reason,
                 cause,
             } => Self {
-                is_history_full: cause == Some(Cause::HistoryFull),
+                cause,
                 ..code_of_rejection(status, cause).with(reason)
             },
             ClientError::Spool(SpoolError::Full) => {

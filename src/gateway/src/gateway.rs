@@ -13,6 +13,7 @@ use zephyrfs_client::{EncryptionKey, StatusCode, Token, read_key};
 use zephyrfs_server::http::{AllowedHosts, is_from_other_origin};
 
 use crate::args::Args;
+use crate::credential;
 use crate::failure::{Code, Result};
 use crate::files::ranges::skips_first_chunk;
 use crate::files::{Budgets, CallerFiles, LargeFiles};
@@ -43,8 +44,9 @@ pub(crate) struct Gateway {
     pub(crate) secrets: Secrets,
     /// The key of `secrets` outlasts this process.
     pub(crate) has_key_file: bool,
-    pub(crate) encryption: Vec<EncryptionKey>,
-    /// It stores plain content, which must not replace encrypted content.
+    /// The key with which it writes instead of the cluster's keys.
+    pub(crate) own_key: Option<EncryptionKey>,
+    /// It has no own key, so what it stores must not replace content under a user's own key.
     pub(crate) keeps_encrypted: bool,
     pub(crate) budgets: Budgets,
     /// Separate ones, so that readers without credentials take nothing from users.
@@ -92,17 +94,17 @@ impl Gateway {
         if args.spool_size > 0 {
             tempfile::tempfile().map_err(StartError::Spool)?;
         }
+        let mut proxy = Proxy::new(
+            args.common.endpoint.clone(),
+            USER_AGENT,
+            args.common.ca_file.clone(),
+            encryption.clone(),
+            args.allow_unencrypted,
+            args.zone.clone(),
+        )?;
+        credential::add_to(&mut proxy, args)?;
         Ok(Self {
-            proxy: Proxy::new(
-                args.common.endpoint.clone(),
-                USER_AGENT,
-                args.common.ca_file.clone(),
-                encryption.clone(),
-                args.allow_unencrypted,
-                args.zone.clone(),
-            )?
-            .with_forwarding(args.forwarding)
-            .into(),
+            proxy: proxy.with_forwarding(args.forwarding).into(),
             secrets: Secrets::new(key),
             has_key_file: args.gateway_key.is_some(),
             keeps_encrypted: encryption.is_empty() && !args.allow_unencrypted,
@@ -113,7 +115,7 @@ impl Gateway {
             has_tls: args.tls_cert.is_some(),
             s3_hosts: S3Hosts::new(&args.s3_domain, &args.allow_host),
             cors_origins: args.cors_origin.clone(),
-            encryption,
+            own_key: encryption.into_iter().next(),
             archive_memory: Arc::new(Semaphore::new(ARCHIVE_MEMORY)),
             large_files: LargeFiles::default(),
             metrics: Metrics::new()?,
@@ -158,14 +160,14 @@ impl Gateway {
             return Code::SlowDown.fail("too many public files are being read; retry later");
         };
         Ok(CallerFiles {
-            caller: files.caller.only_public(),
+            caller: self.proxy.public_caller(addresses_of(request)),
             public_turn: Some(Arc::new(turn)),
             ..files
         })
     }
 
-    pub(crate) const fn encrypts(&self) -> bool {
-        !self.encryption.is_empty()
+    pub(crate) const fn has_own_key(&self) -> bool {
+        self.own_key.is_some()
     }
 
     /// Refuses a foreign host name unless authentication is enforced. Coordinators otherwise accept any text as a token.

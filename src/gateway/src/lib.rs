@@ -5,6 +5,7 @@
 //! Internal: any release may change this crate.
 
 mod args;
+mod credential;
 mod failure;
 mod files;
 mod forwarded;

@@ -67,13 +67,11 @@ pub(crate) struct OfflineGateway {
 }
 
 impl OfflineGateway {
-    /// The gateway encrypts files with [`fixed_key`].
     pub(crate) fn new() -> Self {
         let coordinator = TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoint = format!("http://{}", coordinator.local_addr().unwrap());
         let args = Args::parse_from(["gateway", "--endpoint", &endpoint]);
-        let mut gateway = Gateway::new(&args).unwrap();
-        gateway.encryption = vec![fixed_key()];
+        let gateway = Gateway::new(&args).unwrap();
         Self {
             gateway: Arc::new(gateway),
             _coordinator: coordinator,

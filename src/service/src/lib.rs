@@ -15,6 +15,7 @@ mod directory;
 mod drains;
 mod files;
 mod health;
+mod keys;
 mod nodes;
 mod placement;
 mod repair;
@@ -48,6 +49,7 @@ pub use files::{
 pub use health::{
     ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, RepairStatus, TaskCount, Why, WhyCopy,
 };
+pub use keys::{IssuedKey, KeyRefusal, Keys};
 pub use nodes::{
     ActiveNodesQuery, HeartbeatOutcome, NetworkStats, NetworkStatus, NetworkSummary, NodeDetails, NodeHosts,
     NodeListQuery, NodeRegistration, NodeWithRoutes, Nodes, RegisteredNode,
@@ -67,7 +69,7 @@ pub mod jobs {
     pub use crate::base::{Job, JobError, Jobs};
     pub use crate::cluster::{Housekeeping, Releases};
     pub use crate::files::{PolicyChanges, Retention};
-    pub use crate::health::{HistorySurvey, WidePrefixes};
+    pub use crate::health::{HistorySurvey, PlainSurvey, WidePrefixes};
     pub use crate::nodes::Expiry;
     pub use crate::repair::{RepairRounds, RestartedNodes};
 }

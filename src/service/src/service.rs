@@ -9,17 +9,20 @@ use zephyrfs_core::units::Timestamp;
 use crate::backups::{BackupSettings, Backups, NodeBackups};
 use crate::base::{Base, IdSource, Limits, Settings};
 use crate::jobs::{
-    Expiry, HistorySurvey, Housekeeping, Jobs, PolicyChanges, Releases, RepairRounds, RestartedNodes,
-    Retention, WidePrefixes,
+    Expiry, HistorySurvey, Housekeeping, Jobs, PlainSurvey, PolicyChanges, Releases, RepairRounds,
+    RestartedNodes, Retention, WidePrefixes,
 };
 use crate::placement::Placer;
-use crate::{Access, Cluster, Copies, DirectoryKeeper, Drains, Files, Health, Nodes, Repairer, Watches};
+use crate::{
+    Access, Cluster, Copies, DirectoryKeeper, Drains, Files, Health, Keys, Nodes, Repairer, Watches,
+};
 
 /// The coordinator's components. Each process has one instance, shared by the APIs.
 #[expect(missing_docs, reason = "the types describe the fields")]
 pub struct Service {
     base: Arc<Base>,
     pub access: Arc<Access>,
+    pub keys: Arc<Keys>,
     pub watch: Arc<Watches>,
     pub copies: Arc<Copies>,
     pub nodes: Arc<Nodes>,
@@ -46,24 +49,27 @@ impl Service {
         // A component can use only those above it.
         let base = Arc::new(Base::new(engine, limits, settings, ids, commands));
         let access = Access::new(&base);
+        let mut backup_settings = backups.into();
+        let recovery_key = backup_settings.on_nodes.as_ref().map(|settings| &settings.key);
+        let keys = Keys::new(&base, backup_settings.replica.clone(), recovery_key);
         let watch = Watches::new(&base);
         let placement = Placer::new(&base);
         let copies = Copies::new(&base, &placement);
         let nodes = Nodes::new(&base, &access, &placement, &copies);
-        let files = Files::new(&base, &access, &placement, &nodes);
+        let files = Files::new(&base, &access, &keys, &placement, &nodes);
         let repair = Repairer::new(&base, &placement, &nodes);
         let drains = Drains::new(&base, &placement, &repair);
-        let mut backup_settings = backups.into();
-        let node_backups = NodeBackups::new(&base, &placement, backup_settings.on_nodes.take());
+        let node_backups = NodeBackups::new(&base, &keys, &placement, backup_settings.on_nodes.take());
         let directory = DirectoryKeeper::new(&base, &access, &placement, &node_backups);
         let health = Health::new(
-            &base, &access, &watch, &placement, &copies, &nodes, &files, &repair, &drains, &directory,
+            &base, &access, &keys, &watch, &placement, &copies, &nodes, &files, &repair, &drains, &directory,
         );
         let backups = Backups::new(&base, &repair, backup_settings);
         let cluster = Cluster::new(&base, &access, &nodes, &repair);
         Self {
             base,
             access,
+            keys,
             watch,
             copies,
             nodes,
@@ -87,6 +93,7 @@ impl Service {
         jobs.start(PolicyChanges::new(Arc::clone(&self.files)));
         jobs.start(WidePrefixes::new(Arc::clone(&self.health)));
         jobs.start(HistorySurvey::new(Arc::clone(&self.health)));
+        jobs.start(PlainSurvey::new(Arc::clone(&self.health)));
         jobs.start(RestartedNodes::new(Arc::clone(&self.repair)));
         jobs.start(RepairRounds::new(Arc::clone(&self.repair)));
         jobs.start(Housekeeping::new(

@@ -38,7 +38,11 @@ impl ClientFiles {
         self.config_with(authorities, protocol)
     }
 
-    fn config_with(
+    /// Like [`Self::config`], with CAs that are loaded already.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn config_with(
         &self,
         authorities: Option<TrustedAuthorities>,
         protocol: &str,

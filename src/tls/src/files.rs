@@ -98,6 +98,14 @@ pub(crate) fn certificates(path: &Path, content: &[u8]) -> Result<Vec<Certificat
     Ok(found)
 }
 
+/// Returns the first private key of a file, in DER.
+///
+/// # Errors
+/// [`TlsError`] if the file cannot be read, or has no key.
+pub fn read_private_key(path: &Path) -> Result<Vec<u8>, TlsError> {
+    Ok(private_key(path, &read(path)?)?.secret_der().to_vec())
+}
+
 /// Decodes the first private key of a file.
 pub(crate) fn private_key(path: &Path, content: &[u8]) -> Result<PrivateKeyDer<'static>, TlsError> {
     // The reason could quote the key.

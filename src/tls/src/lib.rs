@@ -47,11 +47,11 @@ pub use connect::{ACK_TIMEOUT, Connector, Dialed, KEEPALIVE_INTERVAL, PeerStream
 pub use credential_args::{CredentialArgs, Credentials};
 pub use error::TlsError;
 pub use failures::Failures;
-pub use files::{TlsFiles, Usage, write_whole};
+pub use files::{TlsFiles, Usage, read_private_key, write_whole};
 pub use invitation::{InvalidInvitation, Invitation, from_pem, read_certificates, to_pem};
 pub use issue::{Authority, Issued, Request, is_host};
 pub use loaded::{Port, Validity};
-pub use role::{Extent, Grant, Permission, Role};
+pub use role::{Extent, GATEWAY_CREDENTIAL, Grant, Permission, Role};
 pub use rustls::ClientConfig;
 pub use subject::{ORGANIZATION_PREFIX, REPLICA, Subject, serial_number};
 pub use token::{InvalidToken, PREFIX as TOKEN_PREFIX, Token, secret_digest, token_id};

@@ -21,6 +21,8 @@ pub enum Role {
     Node,
     /// Do everything
     Operator,
+    /// Only get the keys of public files, as a gateway that serves them
+    Gateway,
     /// Only store chunks, as a node that has joined with an invitation
     #[value(skip)]
     JoinedNode,
@@ -56,6 +58,8 @@ pub enum Permission {
     ReadAll,
     /// Makes, checks and withdraws its own links of a gateway.
     Share,
+    /// Gets keys that the cluster keeps. The service decides which.
+    UseKeys,
     /// Registers files.
     RegisterFiles,
     /// Deletes files.
@@ -94,6 +98,7 @@ impl Permission {
             | Self::Read
             | Self::ReadAll
             | Self::Share
+            | Self::UseKeys
             | Self::WatchDrain => Role::Viewer,
             Self::Join => Role::Invitation,
             Self::RegisterFiles | Self::DeleteFiles => Role::Client,
@@ -104,8 +109,17 @@ impl Permission {
     }
 }
 
+/// The name of [`Role::Gateway`] in a certificate.
+pub const GATEWAY_CREDENTIAL: &str = "gateway-credential";
+
 impl Role {
-    const ALL: [Self; 4] = [Self::Viewer, Self::Client, Self::Node, Self::Operator];
+    const ALL: [Self; 5] = [
+        Self::Viewer,
+        Self::Client,
+        Self::Node,
+        Self::Operator,
+        Self::Gateway,
+    ];
 
     /// Returns the role with this name.
     pub fn named(name: &str) -> Option<Self> {
@@ -119,6 +133,7 @@ impl Role {
             Self::Client => "client",
             Self::Node => "node",
             Self::Operator => "operator",
+            Self::Gateway => "gateway",
             Self::JoinedNode => "joined node",
             Self::Invitation => "invitation",
         }
@@ -144,13 +159,22 @@ impl Role {
             )
             | (Self::JoinedNode, Permission::UseNodes | Permission::ExplainChunks)
             | (Self::Invitation, Permission::Join)
-            | (Self::Viewer | Self::Client, Permission::Share)
+            | (Self::Viewer | Self::Client, Permission::Share | Permission::UseKeys)
+            | (Self::Gateway, Permission::UseKeys)
             | (Self::Client, Permission::RegisterFiles | Permission::DeleteFiles) => Some(Extent::All),
             (Self::Node, Permission::RegisterFiles | Permission::ActForNode | Permission::ControlNode)
             | (Self::JoinedNode, Permission::ActForNode | Permission::ControlNode | Permission::WatchDrain) => {
                 Some(Extent::OwnNode)
             }
-            (Self::Viewer | Self::Client | Self::Node | Self::JoinedNode | Self::Invitation, _) => None,
+            (
+                Self::Viewer
+                | Self::Client
+                | Self::Node
+                | Self::Gateway
+                | Self::JoinedNode
+                | Self::Invitation,
+                _,
+            ) => None,
         }
     }
 }
@@ -173,11 +197,15 @@ impl Grant {
     }
 
     /// Like [`Self::parse`], for a certificate. A replica can propose every change anyway, so it counts as an operator.
+    ///
+    /// In a certificate, `gateway` marks one that serves HTTPS, and permits nothing. That role is written as [`GATEWAY_CREDENTIAL`].
     pub fn in_certificate(text: &str) -> Option<Self> {
         if text == REPLICA {
             Some(Role::Operator.into())
+        } else if text == GATEWAY_CREDENTIAL {
+            Some(Role::Gateway.into())
         } else {
-            Self::parse(text)
+            Self::parse(text).filter(|grant| grant.role != Role::Gateway)
         }
     }
 

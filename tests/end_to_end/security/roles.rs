@@ -13,13 +13,15 @@ use zephyrfs_proto::coordinator::coordinator_service_client::CoordinatorServiceC
 use zephyrfs_tests::{TestAuthority, TestNode, until};
 
 /// Names of the identities. Each has the role of its name, except the storage node `n1`, and the client `limited` to `n1`.
-const IDENTITIES: [Option<&str>; 6] = [
+/// The certificate of a gateway permits nothing.
+const IDENTITIES: [Option<&str>; 7] = [
     None,
     Some("viewer"),
     Some("client"),
     Some("limited"),
     Some("n1"),
     Some("operator"),
+    Some("gateway"),
 ];
 
 /// Longer than any response takes. Streams have no end.
@@ -31,7 +33,7 @@ pub(crate) async fn start(authority: &TestAuthority) -> TestNode {
 
 pub(super) async fn start_with(authority: &TestAuthority, settings: &[&str]) -> TestNode {
     authority.issue("server", "replica");
-    for role in ["viewer", "client", "operator"] {
+    for role in ["viewer", "client", "operator", "gateway"] {
         authority.issue(role, role);
     }
     authority.issue("n1", "node");
@@ -63,7 +65,7 @@ fn permitted(operation: &str) -> &'static [&'static str] {
     match operation {
         "RegisterFile" | "RegisterFiles" | "BeginUploads" | "BeginCheckedUpload" | "CommitUploads"
         | "AbortUpload" | "ComposeFile" | "ChangeFiles" => &["client", "limited", "n1", "operator"],
-        "DeleteFile" | "RestoreFile" => &["client", "limited", "operator"],
+        "DeleteFile" | "RestoreFile" | "RenameKeys" | "ReplaceKey" => &["client", "limited", "operator"],
         "RegisterNode"
         | "UnregisterNode"
         | "NodeHeartbeat"
@@ -83,10 +85,10 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "ActivateNode"
         | "MaintainNode"
         | "UpdateChunkLocations" => &["n1", "operator"],
-        "CreateLink" | "ListLinks" | "GetLink" | "WithdrawLink" | "CountDrop" => {
+        "FindFileKeys" | "CreateLink" | "ListLinks" | "GetLink" | "WithdrawLink" | "CountDrop" => {
             &["viewer", "client", "limited", "operator"]
         }
-        "ListTokens" => &["operator"],
+        "ListTokens" | "ListEncryptableFiles" => &["operator"],
         "GetNetworkStatus" | "GetNetworkStats" | "GetDrainStatus" | "GetRepairStatus" | "GetDeletions"
         | "GetDatabaseStats" | "ListTasks" | "ExplainChunk" | "WhyChunk" | "WhyNode" | "WhyTask"
         | "CheckStop" => &["viewer", "client", "n1", "operator"],

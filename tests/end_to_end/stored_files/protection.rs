@@ -369,7 +369,9 @@ async fn rotation_gives_current_files_the_new_key_and_keeps_their_details() {
     network
         .assert_says(&format!("key rotate {keys}"), 2, &reasons)
         .await;
-    network.assert_says("key rotate", 1, &["there is no key"]).await;
+    network
+        .assert_says("key rotate", 1, &["this cluster does not encrypt"])
+        .await;
     network
         .assert_says("key files typo", 3, &["there are no files"])
         .await;

@@ -144,7 +144,7 @@ async fn coordinator_without_the_combined_routes_is_refused_as_too_old() {
 async fn upload_begins_only_if_its_checks_pass() {
     let network = StorageNetwork::start(2).await;
     let rest = network.rest();
-    for (id, hash) in [("plain/a", "abc"), ("secret/a", "enc1-k1-abc")] {
+    for (id, hash) in [("plain/a", "abc"), ("secret/a", "enc1-a1-abc")] {
         let file = json!({"file_id": id, "file_name": "a", "file_size": 0, "file_hash": hash, "chunks": []});
         assert_eq!(rest.post("/api/v1/files/register", &file).await.status, 201);
     }
@@ -166,8 +166,8 @@ async fn upload_begins_only_if_its_checks_pass() {
         ("plain/a", "spares_encrypted", json!(true), true),
         ("x/a", "used_prefix", json!("x/"), false),
         ("x/a", "used_prefix", json!("plain/"), true),
-        ("secret/new/a", "known_keys", json!(["k2"]), false),
-        ("secret/new/a", "known_keys", json!(["k2", "k1"]), true),
+        ("secret/new/a", "known_keys", json!(["a2"]), false),
+        ("secret/new/a", "known_keys", json!(["a2", "a1"]), true),
         ("plain/b", "known_keys", json!([]), true),
     ] {
         let answer = begin(id, &json!({check: value})).await.body;

@@ -17,7 +17,7 @@ async fn each_rule_has_its_refusal() {
     for id in ["notes", "photos/2026/a", "both", "both/a", "k\u{f6}ln/a"] {
         register(&rest, id, "abc").await;
     }
-    register(&rest, "secret/a", "enc1-k1-abc").await;
+    register(&rest, "secret/a", "enc1-a1-abc").await;
     let error_of = async |id: &str, rules: Value| {
         let request = json!({"upload": {"file_id": id}, "rules": rules, "without_begin": true});
         let answer = rest.post("/api/v1/uploads/checked", &request).await;
@@ -54,8 +54,8 @@ async fn each_rule_has_its_refusal() {
         ("x/a", json!({"required_folder": "x/"}), "no folder"),
         ("both/b", json!({"required_folder": "both/"}), ""),
         ("secret/new/a", keys(&[]), "other key"),
-        ("secret/new/a", keys(&["k2"]), "other key"),
-        ("secret/new/a", keys(&["k2", "k1"]), ""),
+        ("secret/new/a", keys(&["a2"]), "other key"),
+        ("secret/new/a", keys(&["a2", "a1"]), ""),
         // A rule of a later release must not pass unseen.
         ("a", json!({"is_wise": true}), "invalid request"),
     ] {
@@ -79,7 +79,7 @@ async fn rules_hold_at_the_commit() {
             let begun = &answer["begun"]["results"][0];
             assert_eq!(begun["is_deferred"], may_defer, "{answer}");
 
-            register(&rest, &format!("{may_defer}/{intruder}"), "enc1-k1-abc").await;
+            register(&rest, &format!("{may_defer}/{intruder}"), "enc1-a1-abc").await;
             let deferred = may_defer.then(|| json!({"upload": upload}));
             let commit =
                 json!({"file_id": id, "upload_id": begun["upload_id"], "rules": rules, "deferred": deferred});

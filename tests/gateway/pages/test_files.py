@@ -5,6 +5,7 @@ import zipfile
 
 import requests
 from selenium.webdriver import ActionChains, Keys
+from support import User
 
 from lib.launcher import wait_for
 
@@ -139,6 +140,29 @@ def test_folder_is_renamed_deleted_and_restored_with_one_request_each(page, user
     page.shows("Restored 12 files.")
     addresses = page.execute_script("return performance.getEntriesByType('resource').map(({name}) => name)")
     assert sum(address.endswith("/api/changes") for address in addresses) == 3
+
+
+def test_top_level_folder_keeps_its_key_when_renamed_but_not_inside_another(page, network, gateway):
+    user = User(gateway.http, "", network.token("client"))
+    user.put("drafts/a", b"content")
+    user.put("shelf/", b"")
+
+    def hash_of(file_id):
+        return network.command("file", "show", file_id)["file_info"]["file_hash"]
+
+    before = hash_of("drafts/a")
+    page.get(user.link)
+    page.press("Actions for drafts", "Rename")
+    page.fill("New name", "papers")
+    page.press("Rename")
+    page.shows("Renamed 1 file.")
+    assert hash_of("papers/a") == before
+    page.press("Actions for papers", "Move", "shelf")
+    page.shows("There are no folders in it.")
+    page.press("Move here")
+    page.shows("Moved 1 file.")
+    assert hash_of("shelf/papers/a") != before
+    assert user.content("shelf/papers/a") == b"content"
 
 
 def test_deleted_folder_returns_with_one_action(page, network, user):

@@ -7,6 +7,8 @@ mod access;
 mod call;
 mod cluster;
 mod files;
+mod in_place;
+mod keys;
 mod moment;
 mod nodes;
 mod pages;

@@ -299,6 +299,9 @@ impl Gate {
         if let Some(client) = client.filter(|_| !operation.permission.is_nothing() && outsider.is_none()) {
             client.note_admission();
         }
+        if let Some(identity) = &origin.identity {
+            self.note_program(identity, client, headers);
+        }
         Ok(Admitted {
             origin,
             is_unrecorded: operation.is_administrative(),
@@ -325,7 +328,10 @@ impl Gate {
 }
 
 /// Returns who a client is. A token counts more than a certificate.
-fn identify(client: Option<&ClientInfo>, token: Option<CheckedToken>) -> Result<Arc<Identity>, Denied> {
+pub(super) fn identify(
+    client: Option<&ClientInfo>,
+    token: Option<CheckedToken>,
+) -> Result<Arc<Identity>, Denied> {
     if let Some(CheckedToken(result)) = token {
         return result;
     }

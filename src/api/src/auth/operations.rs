@@ -2,7 +2,7 @@
 
 use zephyrfs_tls::Permission::{
     self, ActForNode, ControlNode, DeleteFiles, ExplainChunks, Join, Nothing, Operate, Read, ReadAll,
-    RegisterFiles, Share, UseNodes, WatchDrain,
+    RegisterFiles, Share, UseKeys, UseNodes, WatchDrain,
 };
 
 /// An operation of the API.
@@ -52,6 +52,11 @@ static OPERATIONS: &[Operation] = &[
     operation("ListPolicies", Read),
     operation("IssueTickets", UseNodes),
     operation("GetCaller", Read),
+
+    operation("FindFileKeys", UseKeys),
+    operation("RenameKeys", DeleteFiles),
+    operation("ReplaceKey", DeleteFiles),
+    operation("BeginEncryption", Operate),
 
     operation("CreateLink", Share),
     operation("ListLinks", Share),
@@ -113,6 +118,8 @@ static OPERATIONS: &[Operation] = &[
     operation("ApproveDeletions", Operate),
     operation("KeepChunks", Operate),
     operation("PurgeVersions", Operate),
+    operation("ListEncryptableFiles", Operate),
+    operation("EncryptInPlace", Operate),
     operation("SetPolicy", Operate),
     operation("RemovePolicy", Operate),
     operation("TransferLeader", Operate),
@@ -186,7 +193,7 @@ impl Operation {
     pub(crate) fn is_read(self) -> bool {
         matches!(
             self.permission,
-            Read | ReadAll | UseNodes | ExplainChunks | WatchDrain
+            Read | ReadAll | UseKeys | UseNodes | ExplainChunks | WatchDrain
         ) || matches!(self.name, "GetLink" | "ListLinks")
     }
 

@@ -23,8 +23,8 @@ use super::memory::count_memory;
 use super::request::{declared_routes, receive, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
-    admin, batches, checks, chunks, cluster, deletions, files, folders, links, network, node_states, nodes,
-    policies, public, repair, tasks, tokens, transfers, uploads, watch, welcome, why,
+    admin, batches, checks, chunks, cluster, deletions, files, folders, keys, links, network, node_states,
+    nodes, policies, public, repair, tasks, tokens, transfers, uploads, watch, welcome, why,
 };
 use super::slow::follow_request;
 use super::state::RestState;
@@ -153,6 +153,8 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .merge(uploads::routes())
         .merge(transfers::routes())
         .merge(batches::routes())
+        .merge(super::routes::in_place::routes())
+        .merge(keys::routes())
         .merge(public::routes())
         .merge(folders::routes())
         .merge(policies::routes())

@@ -9,7 +9,7 @@ use zephyrfs_tls::succession::{is_signed_by, key_id};
 use zephyrfs_tls::{Authority, Issued, REPLICA, Subject, from_pem, read_certificates, to_pem};
 
 use super::dependents::{describe, refuse_unless_forced};
-use super::folder::{ClusterFolder, OPERATOR, YEAR, local};
+use super::folder::{ClusterFolder, GATEWAY, OPERATOR, YEAR, local};
 use super::layout::Layout;
 use crate::cert::{ENDORSEMENTS, NODE_AUTHORITY_NAME, cannot_write};
 use crate::display;
@@ -29,6 +29,7 @@ pub(super) fn replace(folder: &ClusterFolder, output: &mut Output<'_>) -> Result
     } else {
         create_successors(folder)?;
     }
+    folder.create_gateway_credential()?;
     for replica in &layout.hosts {
         folder.write_keys_of(replica)?;
     }
@@ -36,11 +37,13 @@ pub(super) fn replace(folder: &ClusterFolder, output: &mut Output<'_>) -> Result
     output.text(&format!(
         "Give users the new {1}. If the old CA is from before 0.19, other programs such as curl need it first.\n\
          {0}Renew the users' certificates with `coordinator cert ... --replace`.\n\
+         Give the gateways the new {3}.crt and .key.\n\
          Update your other copies of {2}: a recovery needs the new keys.\n\
          Then: coordinator cluster retire-ca\n",
         copy_steps(folder, &layout),
         folder.shown("ca/ca.crt"),
-        folder.shown("ca")
+        folder.shown("ca"),
+        folder.shown(&format!("ca/{GATEWAY}"))
     ))
 }
 

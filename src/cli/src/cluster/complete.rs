@@ -1,4 +1,4 @@
-//! `coordinator cluster complete`: adds to `cluster/ca` what earlier releases have left only on the replicas.
+//! `coordinator cluster complete`: adds to `cluster/ca` what earlier releases have not created, or have left only on the replicas.
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +8,7 @@ use zephyrfs_client::read_key;
 use zephyrfs_tls::joined::NodeAuthority;
 use zephyrfs_tls::read_certificates;
 
-use super::folder::{ClusterFolder, LAYOUT, RECOVERY_KEY, local, read_text};
+use super::folder::{ClusterFolder, GATEWAY, LAYOUT, OPERATOR, RECOVERY_KEY, local, read_text};
 use super::layout::{Host, Layout};
 use crate::exit::CliError;
 use crate::output::Output;
@@ -84,14 +84,25 @@ pub(super) fn run(
     if !folder.has(LAYOUT) {
         folder.write_layout(&layout)?;
     }
+    let lacked_credential = !folder.has(&format!("ca/{GATEWAY}.key"));
+    let names = layout.hosts.iter().map(|host| host.name.as_str());
+    for name in names.chain([OPERATOR, "ca"]).filter(|name| folder.has(name)) {
+        folder.copy_gateway_credential(name)?;
+    }
 
     output.text(&format!(
         "{} is complete. Update your other copies of it.\n",
         folder.shown("ca")
     ))?;
+    if lacked_credential {
+        output.text(&format!(
+            "For public folders, put {}.crt and .key beside the ca.crt of each gateway, and restart the gateway.\n",
+            folder.shown(&format!("ca/{GATEWAY}"))
+        ))?;
+    }
     if configured_key.is_none() {
         output.text(&format!(
-            "For backups on the storage nodes, copy {} to each replica, name it in backup.recovery_key_file, and restart the replica.\n",
+            "For encryption and for backups on the storage nodes, copy {} to each replica, name it in backup.recovery_key_file, and restart the replica.\n",
             folder.shown(RECOVERY_KEY)
         ))?;
     }

@@ -9,7 +9,7 @@ use clap::Args;
 use zephyrfs_client::{CredentialArgs, EncryptionKey, read_key};
 use zephyrfs_runtime::text;
 use zephyrfs_tls::joined::NodeAuthority;
-use zephyrfs_tls::{Issued, REPLICA, Request, Role, write_whole};
+use zephyrfs_tls::{GATEWAY_CREDENTIAL, Issued, REPLICA, Request, Role, write_whole};
 
 use super::layout::{Host, Layout};
 use crate::cert::{Issuer, cannot_write};
@@ -20,6 +20,8 @@ pub(super) const YEAR: Duration = Duration::from_hours(365 * 24);
 pub(super) const LAYOUT: &str = "ca/cluster.json";
 pub(super) const RECOVERY_KEY: &str = "ca/recovery.key";
 pub(super) const OPERATOR: &str = "operator";
+/// Name of the certificate with which gateways get the keys of public files. They look for it beside their `ca.crt`.
+pub(super) const GATEWAY: &str = "gateway-credential";
 const ENVIRONMENT: &str = "operator/env";
 /// Files of `ca` that every replica needs.
 const SHARED: [&str; 4] = ["ca.crt", "node-ca.crt", "node-ca.key", "recovery.key"];
@@ -173,11 +175,36 @@ impl ClusterFolder {
 
     pub(super) fn write_keys_of(&self, Host { name, host, .. }: &Host) -> Result<(), CliError> {
         self.issue(name, REPLICA, &[host, name, "localhost", "127.0.0.1", "::1"])?;
+        self.copy_gateway_credential(name)?;
         SHARED.iter().try_for_each(|file| self.copy(file, name))
+    }
+
+    /// It lasts as long as a CA, because it gives few rights, and only visitors would notice its end.
+    pub(super) fn create_gateway_credential(&self) -> Result<(), CliError> {
+        let request = Request {
+            name: GATEWAY.to_owned(),
+            role: GATEWAY_CREDENTIAL.to_owned(),
+            hosts: Vec::new(),
+            valid_for: YEAR * 10,
+        };
+        let issued = Issuer::in_directory(&self.path("ca"))?
+            .issue(&request)
+            .map_err(local)?;
+        self.write_pair(&format!("ca/{GATEWAY}"), &issued)
+    }
+
+    /// Creates the credential first if `ca` has none.
+    pub(super) fn copy_gateway_credential(&self, to: &str) -> Result<(), CliError> {
+        let files = [format!("{GATEWAY}.key"), format!("{GATEWAY}.crt")];
+        if !files.iter().all(|file| self.has(&format!("ca/{file}"))) {
+            self.create_gateway_credential()?;
+        }
+        files.iter().try_for_each(|file| self.copy(file, to))
     }
 
     pub(super) fn write_operator_keys(&self) -> Result<(), CliError> {
         self.issue(OPERATOR, Role::Operator.as_str(), &[])?;
+        self.copy_gateway_credential(OPERATOR)?;
         self.copy("ca.crt", OPERATOR)
     }
 

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use zephyrfs_client::Url;
 
+use super::folder::{GATEWAY, OPERATOR};
 use crate::exit::CliError;
 
 const DEFAULT_PORT: u16 = 8080;
@@ -50,7 +51,9 @@ impl FromStr for Host {
         {
             return Err("no certificate can name this host; check its spelling");
         }
-        if name == "operator" || crate::cert::RESERVED_NAMES.contains(&name.as_str()) {
+        if [OPERATOR, GATEWAY].contains(&name.as_str())
+            || crate::cert::RESERVED_NAMES.contains(&name.as_str())
+        {
             return Err("this name is reserved; add the domain or the port");
         }
         Ok(Self {

@@ -43,7 +43,7 @@ pub(crate) enum ClusterAction {
     Add(init::HostsArgs),
     /// Drop removed replicas from cluster/ca and from the files that were written from it. The running cluster does not change
     Forget(init::HostsArgs),
-    /// Add the node CA, a recovery key and the list of replicas to a cluster/ca from before 0.19
+    /// Add what a cluster/ca from an earlier release lacks: the node CA, a recovery key, the list of replicas, and a credential for gateways
     Complete(complete::CompleteArgs),
     /// Create successors of both CAs, and new certificates for the replicas and the operator. The old CAs stay trusted
     ReplaceCa(ClusterFolder),

@@ -3,6 +3,7 @@
 mod add;
 mod copy;
 mod exclude_file;
+mod in_place;
 mod input;
 mod list;
 mod producer;
@@ -53,9 +54,9 @@ pub(crate) enum FileAction {
     },
     /// List a folder, all files, deleted files or unfinished uploads
     List(list::FileListArgs),
-    /// Rename a file or a folder, without transferring content
+    /// Rename a file or a folder. Content is transferred only if it needs the key of another top-level folder
     Move(copy::CopyArgs),
-    /// Copy a file or a folder, without transferring content
+    /// Copy a file or a folder. Content is transferred only if it needs the key of another top-level folder
     Copy(copy::CopyArgs),
     /// Delete a file or a folder; it can be restored for a while
     Delete {

@@ -20,7 +20,7 @@ pub(crate) struct RotateArgs {
     path: StoredPath,
     #[command(flatten)]
     keys: KeyArgs,
-    /// Also encrypt the files that are not encrypted; their readers then need the key
+    /// With a key: also encrypt the files that have no own key, whose readers then need it. Without: also those whose policy makes encryption optional
     #[arg(long, requires = "path")]
     include_plain: bool,
     /// Change nothing, and show what would happen
@@ -93,10 +93,13 @@ impl<'r> Summary<'r> {
 pub(crate) async fn run(args: RotateArgs, session: &mut Session<'_>) -> Result<(), CliError> {
     let path = args.path.resolve(session).await?;
     let keys = args.keys.read()?;
-    let key_id = keys.first().map(|key| key.id().to_owned()).unwrap_or_default();
     let mut options = RotateOptions::default();
     options.include_plain = args.include_plain;
     options.dry_run = args.dry_run;
+    if keys.is_empty() {
+        return super::in_place::run(&path, &options, session).await;
+    }
+    let key_id = keys.first().map(|key| key.id().to_owned()).unwrap_or_default();
 
     let bar = transfer_bar();
     let files = session.files()?.with_encryption(keys);

@@ -35,7 +35,7 @@ pub(crate) struct PutArgs {
     /// Run the command after --, and store its output only if it succeeds: --id db.sql --run -- pg_dump mydb
     #[arg(long, conflicts_with_all = ["exclude", "exclude_from", "delete"])]
     run: bool,
-    /// File id [default: BLAKE3 hash of the content]; for a folder, the id prefix of its files [default: its name]
+    /// File id [default: a hash of the content]; for a folder, the id prefix of its files [default: its name]
     #[arg(long, value_parser = values::id)]
     id: Option<String>,
     /// Destination folder, such as docs/; the paths keep their names. For a single path, a value without the slash is its id
@@ -61,7 +61,7 @@ pub(crate) struct PutArgs {
     /// Let empty standard input, or empty output of --run, replace a file that has content
     #[arg(long)]
     allow_empty: bool,
-    /// Without a key, also replace encrypted files, or store plain ones beside them
+    /// Without --encryption-key, also replace files that have such a key, or store others beside them
     #[arg(long)]
     allow_unencrypted: bool,
     /// Store files even among some that need a key which this command lacks
@@ -205,7 +205,7 @@ pub(crate) struct GetArgs {
     opaque_id: bool,
     #[command(flatten)]
     keys: KeyArgs,
-    /// With a key, also read files that are not encrypted
+    /// With --encryption-key, also read files that are plain or have a key of the cluster
     #[arg(long)]
     allow_unencrypted: bool,
     /// Zone of this machine; chunks are read from the nearest working node

@@ -18,7 +18,7 @@ use crate::table::{self, Align};
 pub(super) struct FilesArgs {
     #[command(flatten)]
     path: StoredPath,
-    /// List only what needs the key with this id, which follows zfk1_ in its file [default: any key but the first --encryption-key]
+    /// List only what needs the key with this id, which follows zfk1_ in its file [default: any own key but the first --encryption-key]
     #[arg(long, value_name = "ID", value_parser = key_id)]
     key_id: Option<String>,
     /// Maximum number of files and versions to list; the summary counts all
@@ -31,16 +31,24 @@ pub(super) struct FilesArgs {
 }
 
 fn key_id(text: &str) -> Result<String, String> {
-    if text.len() == 16 && text.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+    let digits = text.strip_prefix('k').unwrap_or(text);
+    if digits.len() == 16 && digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Ok(text.to_ascii_lowercase());
     }
-    Err("it must be the 16 hex digits between the underscores in the key's file".to_owned())
+    Err("it must be the 16 hex digits between the underscores in the key's file, with their k if the cluster keeps it".to_owned())
+}
+
+/// Stands for all keys of the cluster. It has one for each top-level name, and the user need not keep any of them.
+const CLUSTER: &str = "cluster";
+
+fn is_of_cluster(key_id: &str) -> bool {
+    key_id.starts_with('k')
 }
 
 /// Everything that needs one key.
 #[derive(Default, Serialize)]
 struct KeySummary {
-    /// `None` for content that is not encrypted.
+    /// `None` for content that is not encrypted, and [`CLUSTER`] for the keys of the cluster that the user has not named.
     key_id: Option<String>,
     /// The --encryption-key that has this id.
     key_file: Option<String>,
@@ -88,14 +96,23 @@ pub(super) async fn run(args: FilesArgs, session: &mut Session<'_>) -> Result<()
     let current_key = keys.first().map(EncryptionKey::id);
     let is_listed = |file: &KeyUse| match args.key_id {
         Some(_) => file.key_id == args.key_id,
-        None => file.key_id.is_some() && file.key_id.as_deref() != current_key,
+        None => file
+            .key_id
+            .as_deref()
+            .is_some_and(|id| !is_of_cluster(id) && Some(id) != current_key),
     };
     let mut items = Vec::new();
     let mut is_truncated = false;
     let mut is_empty = true;
     let add = |file: KeyUse| {
         is_empty = false;
-        summaries.entry(file.key_id.clone()).or_default().count(&file);
+        let row = match &file.key_id {
+            Some(id) if is_of_cluster(id) && !summaries.contains_key(&file.key_id) => {
+                Some(CLUSTER.to_owned())
+            }
+            id => id.clone(),
+        };
+        summaries.entry(row).or_default().count(&file);
         if !is_listed(&file) {
             return;
         }
@@ -121,7 +138,8 @@ pub(super) async fn run(args: FilesArgs, session: &mut Session<'_>) -> Result<()
         is_truncated,
     };
     session.output.result(&usage, |usage| render(usage, &path))?;
-    if !path.is_empty() {
+    let has_own_key = |key: &KeySummary| key.key_id.as_deref().is_some_and(|id| id != CLUSTER);
+    if !path.is_empty() && usage.keys.iter().any(has_own_key) {
         session
             .output
             .note("other files may need these keys too; before you discard one, run this without a path");
@@ -174,6 +192,7 @@ fn render_summary(keys: &[KeySummary], path: &str) -> String {
     let row = |key: &KeySummary| {
         let needed = match key.last_version_expires_at {
             _ if key.key_id.is_none() => display::EMPTY.to_owned(),
+            _ if key.key_id.as_deref() == Some(CLUSTER) => "the cluster keeps these keys".to_owned(),
             _ if key.files > 0 => "by current files".to_owned(),
             Some(expiry) => format!("until {}", display::time(expiry)),
             None if path.is_empty() => "no".to_owned(),

@@ -1,6 +1,7 @@
 //! `coordinator key`, and the options that name encryption keys.
 
 mod files;
+mod of_cluster;
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use zephyrfs_client::{EncryptionKey, read_key};
 
+use crate::arguments::ClientArgs;
 use crate::exit::CliError;
 use crate::file::rotate;
 use crate::output::{Output, Streams};
@@ -30,11 +32,23 @@ enum KeyAction {
         /// The new file
         file: PathBuf,
     },
+    /// Make a secure cluster encrypt new content now, even if clients of 0.19 still call; for operators
+    ///
+    /// Those clients can then neither store files nor read the new ones. It cannot be undone.
+    Begin(ClientArgs),
+    /// Give a top-level folder a new key of the cluster, for the files that are stored from now on
+    ///
+    /// Stored files keep their key until `key rotate` encrypts them again.
+    Replace(of_cluster::ReplaceArgs),
+    /// Print the cluster's key of a file, to decrypt it without ZephyrFS
+    Export(of_cluster::ExportArgs),
     /// Show which files and kept versions need which key, and until when
     Files(files::FilesArgs),
-    /// Encrypt the current files with the first key; repeat the command to complete an interrupted one
+    /// Encrypt stored files with the cluster's current keys, or with a new own key; repeat the command to complete an interrupted one
     ///
-    /// Each file is read with its old key and stored again, with the same attributes and metadata. Kept versions still need the old key.
+    /// Without --encryption-key, an operator encrypts the files and versions that are plain, or whose folder's key was replaced. They keep their times, history and links.
+    ///
+    /// With --encryption-key, each current file is read with its old own key and stored again with the first one. Kept versions still need the old key.
     Rotate(rotate::RotateArgs),
 }
 
@@ -118,6 +132,15 @@ impl KeyCommand {
                 Output::new(streams, None).text(&format!(
                     "Created {path}. Keep a copy in a safe place: without the key, its files are lost.\n"
                 ))
+            }
+            KeyAction::Begin(client) => of_cluster::begin(&mut Session::new(&client, streams)?).await,
+            KeyAction::Replace(args) => {
+                let mut session = Session::new(&args.client, streams)?;
+                of_cluster::replace(args, &mut session).await
+            }
+            KeyAction::Export(args) => {
+                let mut session = Session::new(&args.client, streams)?;
+                of_cluster::export(args, &mut session).await
             }
             KeyAction::Files(args) => {
                 let mut session = Session::new(&args.client, streams)?;

@@ -1,7 +1,10 @@
-//! Copies and moves files without transferring their content.
+//! Copies and moves files. Their content stays where it is, unless it needs the key of another top-level folder.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 use zephyrfs_api_client::{ClientError, StatusCode};
-use zephyrfs_cipher::key_id_of;
+use zephyrfs_cipher::{cluster_key_id_of, own_key_id_of};
 use zephyrfs_proto::coordinator::WriteRules;
 use zephyrfs_proto::rest::{FileAction, FileChange};
 use zephyrfs_runtime::prefix::Prefix;
@@ -10,6 +13,7 @@ use super::batches::ANY_NAME;
 use super::dry_run::Planned;
 use super::folders::prefix_of;
 use super::listing::{Version, Versions, When};
+use super::reencryption::Reencryption;
 use super::rules::encryption::folder_of;
 use super::rules::moves::MoveRules;
 use super::rules::names::Taken;
@@ -47,11 +51,15 @@ struct Copying<'c> {
     source: String,
     target: String,
     existing: Versions,
+    /// The sources that an earlier call has already stored at the target, with the key of that.
+    arrived: BTreeSet<String>,
 }
 
 impl Files {
     /// Copies a file or a folder. `target` is its new id, or its new parent if only `target` ends with a slash. An empty
     /// target is the top folder. Each file appears atomically, and repeating the call completes a folder.
+    ///
+    /// A file under a key of the cluster is read and stored again if it goes to another top-level folder.
     ///
     /// The files follow the policies of their new ids. The notices of the report name the settings that they lose. A file that
     /// would become public fails, unless the options permit that.
@@ -68,6 +76,7 @@ impl Files {
     }
 
     /// Like [`Self::copy`], but each source disappears as its target appears. The history of the old id keeps the content.
+    /// A top-level folder that gets an unused top-level name keeps its keys, so that no content is transferred.
     ///
     /// # Errors
     /// As [`Self::copy`]; also `Refused` if files would become public or lose protection, unless the options permit that.
@@ -110,7 +119,7 @@ impl Files {
         } else {
             transfer.file_versions(&target, When::Now).await?
         };
-        let copying = Copying {
+        let mut copying = Copying {
             transfer,
             options,
             moves,
@@ -118,11 +127,14 @@ impl Files {
             source,
             target,
             existing,
+            arrived: BTreeSet::new(),
         };
         let about_encryption = Box::pin(copying.encryption_notice(&files)).await?;
         let mut notices = Box::pin(copying.settle_policies(&files)).await?;
         notices.extend(about_encryption);
+        copying.arrived = Box::pin(copying.find_arrived(&files)).await?;
         let mut report = copying.run(files).await;
+        report.sent = copying.transfer.reencrypted_bytes.load(Ordering::Relaxed);
         // Nothing is lost if nothing has arrived, but policies that were set stay.
         if options.with_policies || report.failures.is_empty() || !report.changes.is_empty() {
             report.notices = notices;
@@ -186,9 +198,30 @@ impl Copying<'_> {
         id.replacen(&self.source, &self.target, 1)
     }
 
+    /// Finds the files that an interrupted call has encrypted again. Their hashes differ, so only their content can tell.
+    async fn find_arrived(&self, entries: &Versions) -> Result<BTreeSet<String>, ClientError> {
+        let mut arrived = BTreeSet::new();
+        if !self.is_folder || self.options.overwrite {
+            return Ok(arrived);
+        }
+        let reencryption = Reencryption::new(&self.transfer, None);
+        for (id, version) in entries {
+            let target = self.new_id(id);
+            if let Some(old) = self.existing.get(&target).filter(|old| old.size == version.size)
+                && let Some(key_id) = cluster_key_id_of(&version.hash)
+                && cluster_key_id_of(&old.hash).is_some_and(|other| other != key_id)
+                && reencryption.has_arrived(id, &target, &old.hash).await?
+            {
+                arrived.insert(id.clone());
+            }
+        }
+        Ok(arrived)
+    }
+
     /// Returns a notice if plain files join encrypted ones. That is no refusal, because the nodes have their content already.
     async fn encryption_notice(&self, entries: &Versions) -> Result<Option<String>, ClientError> {
-        let is_plain = |version: &Version| version.kind == Kind::File && key_id_of(&version.hash).is_none();
+        let is_plain =
+            |version: &Version| version.kind == Kind::File && own_key_id_of(&version.hash).is_none();
         let folder = if self.is_folder {
             Some(self.target.as_str())
         } else {
@@ -197,15 +230,19 @@ impl Copying<'_> {
         let Some(folder) = folder.filter(|folder| !self.source.starts_with(folder)) else {
             return Ok(None);
         };
-        let Some((plain, _)) = entries.iter().find(|(_, version)| is_plain(version)) else {
+        let Some((plain, version)) = entries.iter().find(|(_, version)| is_plain(version)) else {
             return Ok(None);
         };
         let encrypted = self.transfer.encrypted_files_of(folder).await?;
         let Some(other) = encrypted.iter().find(|file| !entries.contains_key(&file.file_id)) else {
             return Ok(None);
         };
+        let state = match cluster_key_id_of(&version.hash) {
+            Some(_) => "has only a key of the cluster",
+            None => "stays unencrypted",
+        };
         Ok(Some(format!(
-            "{} stays unencrypted, unlike {}; `coordinator key rotate --include-plain` encrypts it",
+            "{} {state}, unlike {}; `coordinator key rotate --include-plain` encrypts it",
             self.new_id(plain),
             other.file_id
         )))
@@ -284,7 +321,7 @@ impl Copying<'_> {
             }
         }
         for (id, version) in entries {
-            let is_plain = version.kind == Kind::File && key_id_of(&version.hash).is_none();
+            let is_plain = version.kind == Kind::File && own_key_id_of(&version.hash).is_none();
             if is_plain && policies.requires_encryption(&self.new_id(id)) {
                 return Err(ClientError::Refused(format!(
                     "{id} is not encrypted, so the policy would refuse it at the target, and nothing was changed; \
@@ -403,11 +440,14 @@ impl Copying<'_> {
         let may_replace = rules.may_replace(version.kind == Kind::Folder, replaced_size);
         // A repeated copy of a folder skips the files that have arrived.
         let skips_equal = self.is_folder && !self.moves && !self.options.overwrite;
+        let has_arrived = self.arrived.contains(id);
         let expected = match existing {
             None => Outcome::New,
-            Some(old) if skips_equal && old.has_content_of(version) => {
+            Some(old) if skips_equal && (has_arrived || old.has_content_of(version)) => {
                 return Ok(Step::None(Outcome::Unchanged));
             }
+            // The move was interrupted before it deleted the source.
+            Some(_) if has_arrived => Outcome::Unchanged,
             Some(_) if !may_replace => return Err(exists(target)),
             Some(old) if old.has_content_of(version) => Outcome::Unchanged,
             Some(_) => Outcome::Replaced,
@@ -422,8 +462,11 @@ impl Copying<'_> {
         };
         let change = FileChange {
             source_id: id.to_owned(),
-            // An empty hash demands that there is no such file.
-            replaces: (!may_replace).then(String::new),
+            replaces: match existing {
+                Some(old) if has_arrived => Some(old.hash.clone()),
+                // An empty hash demands that there is no such file.
+                _ => (!may_replace).then(String::new),
+            },
             allow_weaker_policy: self.options.allow_weaker_policy || lacks_policies,
             folder: begins_rename.then(|| self.source.clone()),
             ..FileChange::new(action, target)

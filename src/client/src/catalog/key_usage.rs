@@ -37,14 +37,17 @@ impl KeyUse {
     }
 }
 
-/// Returns true if an entry has content, and is the file with this path or in that folder. An empty path is the top folder.
-fn is_selected(file: &FileSummary, path: &str) -> bool {
-    let Some(rest) = file.file_id.strip_prefix(path) else {
+/// Returns true if an id is the file with this path, or in that folder. An empty path is the top folder.
+pub(crate) fn is_within(id: &str, path: &str) -> bool {
+    let Some(rest) = id.strip_prefix(path) else {
         return false;
     };
     let is_folder = path.is_empty() || path.ends_with('/');
-    let is_within = is_folder || rest.is_empty() || rest.starts_with('/');
-    is_within && Kind::of(file.attributes.as_ref()) == Kind::File
+    is_folder || rest.is_empty() || rest.starts_with('/')
+}
+
+fn is_selected(file: &FileSummary, path: &str) -> bool {
+    is_within(&file.file_id, path) && Kind::of(file.attributes.as_ref()) == Kind::File
 }
 
 /// Passes the current files of a path to `visit`.

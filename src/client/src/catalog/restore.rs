@@ -1,6 +1,7 @@
 //! Undeletes files by their latest versions. A moment is the job of [`history`](super::history).
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use futures::TryStreamExt as _;
@@ -46,7 +47,17 @@ impl Files {
     /// # Errors
     /// `NotFound` or the error of a request. The report has the failures of single files.
     pub async fn restore(&self, id: &str, options: &RestoreOptions) -> Result<Report, ClientError> {
-        let transfer = &Transfer::new(self);
+        let transfer = Transfer::new(self);
+        let mut report = Self::restore_with(&transfer, id, options).await?;
+        report.sent = transfer.reencrypted_bytes.load(Ordering::Relaxed);
+        Ok(report)
+    }
+
+    async fn restore_with(
+        transfer: &Transfer,
+        id: &str,
+        options: &RestoreOptions,
+    ) -> Result<Report, ClientError> {
         let mut options = options.clone();
         let undo_since = options
             .within

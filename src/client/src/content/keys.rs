@@ -1,16 +1,19 @@
-//! The encryption keys of a client.
+//! A user's own encryption keys.
 
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
 use zephyrfs_api_client::ClientError;
-use zephyrfs_cipher::{EncryptionKey, key_id_of};
+use zephyrfs_cipher::{EncryptionKey, cluster_key_id_of, key_id_of};
 
 use super::chunking::Chunk;
 
 const NOT_ENCRYPTED: &str =
     "the file is not encrypted, so any writer may have stored it; add --allow-unencrypted to read it";
+
+const NOT_OWN_KEY: &str = "the file is encrypted with a key of the cluster instead of yours, so any writer may have stored it; \
+                           add --allow-unencrypted to read it";
 
 #[derive(Clone, Default)]
 pub(crate) struct Keys {
@@ -31,7 +34,13 @@ impl Keys {
         self.all.iter().find(|key| key.id() == id)
     }
 
-    /// Returns the key of a file with this hash; `None` if it needs none.
+    /// Returns the id of the key of a file with this hash, if the cluster keeps that key and this reader accepts such files.
+    pub(crate) fn needed_from_cluster<'h>(&self, file_hash: &'h str) -> Option<&'h str> {
+        let accepts = self.all.is_empty() || self.allows_plain;
+        cluster_key_id_of(file_hash).filter(|id| accepts && self.with_id(id).is_none())
+    }
+
+    /// Returns the own key of a file with this hash; `None` if it needs no key.
     pub(crate) fn for_reading(&self, file_hash: &str) -> Result<Option<&EncryptionKey>, ClientError> {
         let Some(id) = key_id_of(file_hash) else {
             if self.all.is_empty() || self.allows_plain {
@@ -41,6 +50,9 @@ impl Keys {
         };
         match self.with_id(id) {
             Some(key) => Ok(Some(key)),
+            None if cluster_key_id_of(file_hash).is_some() => {
+                Err(ClientError::Unsupported(NOT_OWN_KEY.to_owned()))
+            }
             None => Err(ClientError::Unsupported(format!(
                 "the file is encrypted; --encryption-key must name the file whose key starts with zfk1_{id}"
             ))),

@@ -4,6 +4,7 @@ pub(crate) mod attributes;
 pub(crate) mod boundaries;
 pub(crate) mod budget;
 pub mod chunking;
+pub(crate) mod digests;
 pub(crate) mod keys;
 pub(crate) mod names;
 pub(crate) mod spool;

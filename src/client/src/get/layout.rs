@@ -17,6 +17,7 @@ use super::coded::{Shards, shards_by_node};
 use super::id_check::IdCheck;
 use crate::content::MAX_CHUNK;
 use crate::content::keys::{Keys, content_size};
+use crate::transfer::Transfer;
 
 /// Local files are read in slices of this size, in bytes. Each slice can be encrypted by itself.
 const SLICE: u64 = FRAME as u64;
@@ -47,6 +48,7 @@ pub struct Layout {
     pub(crate) id: Arc<str>,
     pub(crate) size: u64,
     pub(crate) chunks: Vec<StoredChunk>,
+    key: Option<EncryptionKey>,
     /// The hash that the id names. Unlike the registered hashes, another user cannot replace it.
     id_hash: Option<Hash>,
 }
@@ -66,10 +68,26 @@ impl Piece {
     }
 }
 
+impl Transfer {
+    /// Checks that a file can be read and verified. Its key is fetched if the cluster keeps it.
+    pub(crate) async fn layout(&self, file: FileRecord, is_id_opaque: bool) -> Result<Layout, ClientError> {
+        let key = Box::pin(self.key_to_read(&file.file_id, &file.file_hash)).await?;
+        Layout::with_key(file, is_id_opaque, key.as_ref())
+    }
+}
+
 impl Layout {
-    /// Checks that a file can be read and verified with these keys.
-    pub(crate) fn of(mut file: FileRecord, is_id_opaque: bool, keys: &Keys) -> Result<Self, ClientError> {
+    /// Checks that a file can be read and verified with a user's own keys.
+    pub(crate) fn of(file: FileRecord, is_id_opaque: bool, keys: &Keys) -> Result<Self, ClientError> {
         let key = keys.for_reading(&file.file_hash)?;
+        Self::with_key(file, is_id_opaque, key)
+    }
+
+    pub(crate) fn with_key(
+        mut file: FileRecord,
+        is_id_opaque: bool,
+        key: Option<&EncryptionKey>,
+    ) -> Result<Self, ClientError> {
         let unsupported = |reason: &str| ClientError::Unsupported(reason.to_owned());
         let id: Arc<str> = file.file_id.as_str().into();
         let mut chunks = Vec::with_capacity(file.chunks.len());
@@ -116,6 +134,7 @@ impl Layout {
             id,
             size: offset,
             chunks,
+            key: key.cloned(),
             id_hash,
         };
         if let Some(key) = key {
@@ -131,6 +150,11 @@ impl Layout {
                 .map_err(|error| unsupported(&error.to_string()))?;
         }
         Ok(layout)
+    }
+
+    /// Returns the key of the file; `None` if it is plain.
+    pub const fn key(&self) -> Option<&EncryptionKey> {
+        self.key.as_ref()
     }
 
     /// Returns the hashes and sizes that a [seal](crate::EncryptionKey::seal) covers.

@@ -8,5 +8,6 @@ mod paced;
 mod range_verifier;
 pub(crate) mod reader;
 pub(crate) mod receive;
+pub(crate) mod segments;
 pub(crate) mod to_stream;
 pub(crate) mod verifier;

@@ -29,7 +29,7 @@ const SLICE: u64 = 512 << 10;
 pub(crate) struct HashedFile {
     pub(crate) path: PathBuf,
     source: Source,
-    key: Option<EncryptionKey>,
+    pub(crate) key: Option<EncryptionKey>,
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) size: u64,
@@ -38,6 +38,18 @@ pub(crate) struct HashedFile {
     pub(crate) chunks: Arc<[Chunk]>,
     /// The offset at which the content of each chunk ends.
     ends: Arc<[u64]>,
+}
+
+/// Returns what the coordinator lists as `content_id` for chunks with these ids.
+pub(crate) fn content_id_of(ids: &[impl AsRef<str>]) -> String {
+    if let [only] = ids {
+        return only.as_ref().to_owned();
+    }
+    let mut hasher = blake3::Hasher::new();
+    for id in ids {
+        hasher.update(id.as_ref().as_bytes()).update(b"\n");
+    }
+    format!("chunks-{}", hasher.finalize())
 }
 
 impl HashedFile {
@@ -81,17 +93,50 @@ impl HashedFile {
         Ok(Self::new(file, content, None, format.key))
     }
 
+    /// Like [`Self::of_segment`], for encrypted chunks with these sizes of content.
+    pub(crate) fn of_chunks(
+        id: &str,
+        content: &Spool,
+        sizes: &[u64],
+        key: &EncryptionKey,
+    ) -> Result<Self, ClientError> {
+        let file = LocalFile {
+            path: id.into(),
+            source: Source::Memory(Bytes::new()),
+            id: Some(id.to_owned()),
+            size: content.size(),
+        };
+        let mut reader = content.reader();
+        let mut chunks = Vec::new();
+        for &size in sizes {
+            let piece = io::Read::take(&mut reader, size);
+            chunks.extend(
+                chunking::of_reader(&file.path, piece, size, ChunkFormat::fixed(size, Some(key)))?.chunks,
+            );
+        }
+        let content = ChunkedFile {
+            size: file.size,
+            // The hash of an encrypted file is made from its chunks, not from its content.
+            hash: blake3::Hash::from_bytes([0; 32]),
+            chunks,
+        };
+        Ok(Self::new(file, content, None, Some(key)))
+    }
+
     /// Returns the same content in smaller chunks.
     pub(crate) async fn cut_again(&self, chunk_size: u64) -> Result<Self, ClientError> {
+        self.read_again(chunk_size, self.key.clone()).await
+    }
+
+    /// Returns the same content in other chunks, or with another key.
+    pub(crate) async fn read_again(
+        &self,
+        chunk_size: u64,
+        key: Option<EncryptionKey>,
+    ) -> Result<Self, ClientError> {
         let old = self.clone();
         blocking(move || {
-            let file = LocalFile {
-                path: old.path,
-                source: old.source,
-                id: Some(old.id).filter(|id| *id != old.hash),
-                size: old.size,
-            };
-            let new = Self::read(file, ChunkFormat::fixed(chunk_size, old.key.as_ref()))?;
+            let new = Self::read(old.to_local(), ChunkFormat::fixed(chunk_size, key.as_ref()))?;
             Ok(Self {
                 name: old.name,
                 attributes: old.attributes,
@@ -99,6 +144,16 @@ impl HashedFile {
             })
         })
         .await?
+    }
+
+    /// Returns the file as it was before it was hashed.
+    pub(crate) fn to_local(&self) -> LocalFile {
+        LocalFile {
+            path: self.path.clone(),
+            source: self.source.clone(),
+            id: (self.id != self.hash).then(|| self.id.clone()),
+            size: self.size,
+        }
     }
 
     pub(crate) fn with_source(self, source: Source) -> Self {
@@ -138,14 +193,9 @@ impl HashedFile {
 
     /// Returns what the coordinator lists as `content_id`.
     pub(crate) fn content_id(&self) -> String {
-        if let [only] = &*self.chunks {
-            return only.hash.to_string();
-        }
-        let mut hasher = blake3::Hasher::new();
-        for chunk in self.chunks.iter() {
-            hasher.update(chunk.hash.to_hex().as_bytes()).update(b"\n");
-        }
-        format!("chunks-{}", hasher.finalize())
+        content_id_of(&Vec::from_iter(
+            self.chunks.iter().map(|chunk| chunk.hash.to_hex()),
+        ))
     }
 
     pub(crate) fn kind(&self) -> Kind {

@@ -3,6 +3,7 @@
 pub(crate) mod chunker;
 pub(crate) mod content;
 mod deliveries;
+pub(crate) mod keys;
 mod opening;
 pub(crate) mod options;
 pub(crate) mod parts;

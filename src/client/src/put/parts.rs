@@ -6,6 +6,7 @@
 
 use tokio::time::sleep;
 use zephyrfs_api_client::{Cause, ClientError, StatusCode};
+use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource, NewUpload};
 use zephyrfs_runtime::panics::blocking;
 
@@ -19,10 +20,12 @@ use super::upload::{MAX_RECOMMITS, Upload};
 use super::writer::Writer;
 use crate::content::budget::{Budget, BudgetSizes};
 use crate::content::chunking::{Chunk, ChunkFormat};
+use crate::content::digests::{self, DIGESTS};
 use crate::content::keys::{content_size, file_hash};
 use crate::get::layout::StoredChunk;
 use crate::get::reader::{ChunkOwner, Reader};
 use crate::report::Outcome;
+use crate::transfer::cluster_keys::is_outdated_key;
 
 /// Chunks whose copies one request looks up.
 const CHUNKS_PER_LOOKUP: usize = 1_000;
@@ -65,6 +68,11 @@ impl<'w> Parts<'w> {
             parts: Vec::new(),
             renewal: Renewal::new(&writer.limits()),
         }
+    }
+
+    /// Returns true if no segment has been added.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.parts.is_empty()
     }
 
     /// Waits for `work`, and keeps the parts from expiring meanwhile.
@@ -118,8 +126,12 @@ impl<'w> Parts<'w> {
         &mut self,
         segment: HashedFile,
         hash: blake3::Hash,
-        ending: Ending,
+        mut ending: Ending,
     ) -> Result<Outcome, ClientError> {
+        if let Some(digests) = &ending.digests {
+            let sealed = digests::seal(digests, segment.key.as_ref())?;
+            ending.metadata.insert(DIGESTS.to_owned(), sealed);
+        }
         let segment = self.begin(segment).await?;
         let earlier_chunks = self.parts.iter().flat_map(|part| &part.chunks);
         let all_chunks = earlier_chunks.chain(segment.file.chunks.iter());
@@ -128,13 +140,12 @@ impl<'w> Parts<'w> {
                 Product::File => String::new(),
                 Product::Part(name) => name,
             },
-            file_hash: file_hash(self.writer.key(), hash, all_chunks),
+            file_hash: file_hash(segment.file.key.as_ref(), hash, all_chunks),
             replaces: ending.condition.into_field(),
             content_type: ending.content_type,
             metadata: ending.metadata,
             merge_metadata: ending.merges_metadata,
-            // A stream has no mode or time of its own.
-            keep_attributes: true,
+            keep_attributes: !ending.replaces_attributes,
             rules: self.writer.rules_of_commit(),
             ..join_request(self.writer, self.file_id, &self.parts)
         };
@@ -207,7 +218,12 @@ impl<'w> Parts<'w> {
         let weak_chunks = self.find_weak_chunks(last_segment).await?;
         for weak in weak_chunks {
             let segment = self
-                .keep_alive(read_back(self.writer, self.file_id, weak))
+                .keep_alive(read_back(
+                    self.writer,
+                    self.file_id,
+                    weak,
+                    last_segment.key.clone(),
+                ))
                 .await??;
             let mut upload = Upload::new(self.writer, segment);
             upload.set_apart();
@@ -227,7 +243,8 @@ impl<'w> Parts<'w> {
         let mut weak_chunks = Vec::new();
         for part in &self.parts {
             for chunks in part.chunks.chunks(CHUNKS_PER_LOOKUP) {
-                let sizes = chunks.iter().map(|chunk| content_size(writer.key(), chunk.size));
+                let key = last_segment.key.as_ref();
+                let sizes = chunks.iter().map(|chunk| content_size(key, chunk.size));
                 let lookup = NewUpload {
                     file_size: sizes.sum::<u64>().cast_signed(),
                     chunks: describe_chunks(chunks),
@@ -254,6 +271,7 @@ impl<'w> Parts<'w> {
 fn may_lack_copies(error: &ClientError) -> bool {
     matches!(error.status(), Some(StatusCode::CONFLICT | StatusCode::FORBIDDEN))
         && !error.cause().is_some_and(Cause::is_rule)
+        && !is_outdated_key(error)
 }
 
 fn source(file_id: &str, upload_id: String) -> FileSource {
@@ -279,8 +297,12 @@ fn join_request(writer: &Writer, file_id: &str, parts: &[Part]) -> ComposeFileRe
 }
 
 /// Reads a chunk of a part from its remaining holders, and returns it as a segment.
-async fn read_back(writer: &Writer, file_id: &str, weak: WeakChunk) -> Result<HashedFile, ClientError> {
-    let key = writer.key().cloned();
+async fn read_back(
+    writer: &Writer,
+    file_id: &str,
+    weak: WeakChunk,
+    key: Option<EncryptionKey>,
+) -> Result<HashedFile, ClientError> {
     let size = content_size(key.as_ref(), weak.chunk.size);
     let stored = StoredChunk {
         file_id: file_id.into(),

@@ -116,7 +116,8 @@ impl Writer {
             attributes: file.attributes.clone(),
             nonce: nonce.unwrap_or_default().to_owned(),
             copies: self.requested_copies(),
-            allow_unencrypted: self.key().is_none() && self.transfer.files.keys.allows_plain,
+            in_place: self.is_in_place,
+            allow_unencrypted: self.own_key().is_none() && self.transfer.files.keys.allows_plain,
             ..NewUpload::default()
         };
         if file.kind() == Kind::File {

@@ -9,21 +9,23 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 use zephyrfs_api_client::{ClientError, SpoolError};
-use zephyrfs_cipher::FRAME;
+use zephyrfs_cipher::{EncryptionKey, FRAME};
 use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits, WriteRules};
 use zephyrfs_runtime::panics::blocking;
 
 use super::chunker::{Chunker, Schedule};
 use super::content::HashedFile;
+use super::keys::{WriterKeys, is_same_key};
 use super::options::StoreOptions;
 use super::parts::Parts;
 use super::source::Source;
-use super::writer::Writer;
+use super::writer::{Writer, chosen_chunk_size};
 use crate::content::boundaries::{Boundaries, CONTENT_DEFINED_SIZES};
 use crate::content::budget::{Budget, SEGMENT_IN_MEMORY};
 use crate::content::chunking::ChunkFormat;
 use crate::content::spool::Spool;
 use crate::report::Outcome;
+use crate::transfer::cluster_keys::is_outdated_key;
 use crate::transfer::files::Files;
 
 /// The state that the existing file must have for a write to take effect.
@@ -39,6 +41,15 @@ pub enum Condition {
 }
 
 impl Condition {
+    /// Reverses [`Self::into_field`].
+    pub(crate) fn of_field(replaces: Option<String>) -> Self {
+        match replaces {
+            None => Self::Any,
+            Some(hash) if hash.is_empty() => Self::Absent,
+            Some(hash) => Self::Hash(hash),
+        }
+    }
+
     /// Returns the value of the field `replaces` of a request.
     pub fn into_field(self) -> Option<String> {
         match self {
@@ -72,6 +83,10 @@ pub struct Ending {
     pub metadata: HashMap<String, String>,
     /// A file with equal content keeps the type and the values that this leaves out.
     pub merges_metadata: bool,
+    /// The plain text of the value `digests`. The writer encrypts it with the key that the file gets, which can change until then.
+    pub digests: Option<String>,
+    /// A file with equal content gets the mode and the time of the stream. Usually it keeps its own, because a stream has none.
+    pub replaces_attributes: bool,
 }
 
 /// A stretch of a stream.
@@ -135,6 +150,8 @@ struct HashedSegment {
     /// Its description, without the content.
     file: HashedFile,
     content: Spool,
+    /// The size with which it was cut.
+    chunk_size: u64,
     ending: Option<Ending>,
     /// The state of the hash of the whole stream after this segment.
     stream_hasher: Box<blake3::Hasher>,
@@ -148,15 +165,16 @@ impl StreamWriter {
         budget: &Budget,
     ) -> Result<Self, ClientError> {
         let mut files = files.clone();
-        if target
-            .attributes
-            .as_ref()
-            .is_some_and(|attributes| attributes.kind == "folder")
-        {
+        let attributes = target.attributes.as_ref();
+        let is_folder = attributes.is_some_and(|attributes| attributes.kind == "folder");
+        if is_folder {
             // The entry of a folder has no content to protect.
             files = files.with_encryption(Vec::new());
         }
         let mut writer = Writer::before_limits(&files, &StoreOptions::default())?;
+        if is_folder {
+            writer.keys = WriterKeys::Fixed(None);
+        }
         writer.rules = Some(target.rules);
         writer.current_hash = target.condition.into_field();
         Ok(Self {
@@ -165,6 +183,19 @@ impl StreamWriter {
             budget: budget.clone(),
             attributes: target.attributes,
         })
+    }
+
+    /// Encrypts with exactly this key, or not at all, as the parts of one file must. Otherwise the writer takes the key for its id, and
+    /// gets a new one if the coordinator refuses that.
+    #[must_use]
+    pub fn with_key(mut self, key: Option<EncryptionKey>) -> Self {
+        self.writer.keys = WriterKeys::Fixed(key);
+        self
+    }
+
+    /// Returns the key of the content. It is known once that is stored.
+    pub fn key(&self) -> Option<EncryptionKey> {
+        self.writer.key_of(&self.id)
     }
 
     /// Has the coordinator apply the rules and the condition now. Without this, the first segment is read before, and must be the
@@ -193,6 +224,9 @@ impl StreamWriter {
         schedule: Schedule,
         on_durable: impl Fn(u64),
     ) -> Result<StoredStream, S::Error> {
+        Box::pin(self.writer.fetch_keys(&[&self.id]))
+            .await
+            .map_err(S::upload_failed)?;
         let mut parts = Parts::new(&self.writer, &self.id);
         let (ready, mut to_send) = mpsc::channel(1);
         let reading = async {
@@ -233,7 +267,13 @@ impl StreamWriter {
         schedule: Schedule,
         ready: mpsc::Sender<Result<HashedSegment, S::Error>>,
     ) {
-        let mut chunker = Chunker::new(schedule, self.writer.options.chunk_size, &self.limits());
+        let writer = &self.writer;
+        let chosen = chosen_chunk_size(
+            writer.options.chunk_size,
+            writer.stored_limits(),
+            writer.keys.has_any(),
+        );
+        let mut chunker = Chunker::new(schedule, chosen, &self.limits());
         let mut stream_hasher = Box::<blake3::Hasher>::default();
         let mut open_chunk = Vec::new();
         while let Ok(slot) = ready.reserve().await {
@@ -289,7 +329,7 @@ impl StreamWriter {
         segment: Segment,
         chunk_size: u64,
     ) -> Result<(Segment, Vec<u8>), ClientError> {
-        let key = self.writer.key().cloned();
+        let key = self.key();
         let mut content = Spool::new(&self.budget, start.len() as u64 + segment.content.size());
         let aligning = move || {
             // Larger chunks have a fixed size, and so has their segment. It only passes through here, in pieces.
@@ -326,7 +366,7 @@ impl StreamWriter {
     ) -> Result<HashedSegment, ClientError> {
         let Segment { content, ending } = segment;
         let id = self.id.clone();
-        let key = self.writer.key().cloned();
+        let key = self.key();
         let attributes = self.attributes.clone();
         let is_content_defined = self.writer.options.content_defined_chunks;
         // Encryption needs a frame of content and its encrypted copy.
@@ -350,6 +390,7 @@ impl StreamWriter {
             Ok(HashedSegment {
                 file,
                 content,
+                chunk_size,
                 ending,
                 stream_hasher,
             })
@@ -365,26 +406,43 @@ impl StreamWriter {
     ) -> Result<Option<StoredStream>, ClientError> {
         let size = segment.file.size;
         // Encryption makes a copy.
-        let copies = if self.writer.key().is_some() { 2 } else { 1 };
+        let copies = if self.writer.keys.has_any() { 2 } else { 1 };
         let _memory = self.budget.transit(size * copies).await?;
         let source = if size <= SEGMENT_IN_MEMORY {
             Source::Memory(segment.content.into_bytes().await?)
         } else {
             Source::Spool(Arc::new(segment.content))
         };
-        let file = segment.file.with_source(source);
+        let mut file = segment.file.with_source(source);
         self.writer.transfer.add_total(size);
 
-        let Some(ending) = segment.ending else {
-            parts.append(file).await?;
-            return Ok(None);
-        };
         let hash = segment.stream_hasher.finalize();
-        let outcome = parts.finish(file, hash, ending).await?;
-        Ok(Some(StoredStream {
-            outcome,
-            size: segment.stream_hasher.count(),
-            hash,
-        }))
+        let mut may_renew_key = parts.is_empty();
+        loop {
+            // The key was renewed after this segment had been hashed.
+            let key = self.key();
+            if !is_same_key(file.key.as_ref(), key.as_ref()) {
+                let chunk_size = segment
+                    .chunk_size
+                    .min(self.limits().max_chunk_size.unsigned_abs());
+                file = file.read_again(chunk_size, key).await?;
+            }
+            let sent = match segment.ending.clone() {
+                None => parts.append(file.clone()).await.map(|()| None),
+                Some(ending) => parts.finish(file.clone(), hash, ending).await.map(Some),
+            };
+            match sent {
+                Err(error) if may_renew_key && is_outdated_key(&error) => {
+                    if !self.writer.renew_key(&self.id, file.key.as_ref()).await? {
+                        return Err(error);
+                    }
+                    may_renew_key = false;
+                }
+                sent => {
+                    let size = segment.stream_hasher.count();
+                    return Ok(sent?.map(|outcome| StoredStream { outcome, size, hash }));
+                }
+            }
+        }
     }
 }

@@ -5,14 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use zephyrfs_api_client::{ClientError, IdempotencyKey};
-use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_proto::coordinator::{UploadLimits, WriteRules};
 
 use super::deliveries::Deliveries;
+use super::keys::WriterKeys;
 use super::options::StoreOptions;
 use crate::content::MAX_CHUNK;
 use crate::content::boundaries::CONTENT_DEFINED_SIZES;
-use crate::content::keys::content_size;
 use crate::report::{CopyCount, Report};
 use crate::transfer::Transfer;
 use crate::transfer::files::Files;
@@ -24,13 +23,16 @@ pub const MAX_SMALL_FILE: u64 = 1 << 20;
 pub(crate) struct Writer {
     pub(crate) transfer: Transfer,
     pub(crate) options: StoreOptions,
+    pub(crate) keys: WriterKeys,
     /// A plain upload is refused, and an encrypted one gets a notice, if the folder's files need a key that this writer lacks.
     pub(crate) compares_keys: bool,
     /// They apply to each file. `None` for the files of folders, which are compared with the stored ones beforehand.
     pub(crate) rules: Option<WriteRules>,
     /// The hash that the file must have when the write begins. Empty if it must not exist.
     pub(crate) current_hash: Option<String>,
-    /// Set by the first response of the coordinator.
+    /// The content takes the place of stored content, so no quota applies. Only operators may say so.
+    pub(crate) is_in_place: bool,
+    /// Set by the first response of the coordinator. The size of a chunk is its stored size.
     limits: OnceLock<UploadLimits>,
     /// Nodes forward this writer's chunks, which they do only for a recorded upload.
     pub(super) forwards: AtomicBool,
@@ -50,8 +52,13 @@ impl Writer {
         id: Option<&str>,
     ) -> Result<Self, ClientError> {
         let writer = Self::before_limits(files, options)?;
-        writer.learn_limits(writer.transfer.api.upload_limits(id).await?)?;
+        writer.fetch_limits(id).await?;
         Ok(writer)
+    }
+
+    /// With an id, the limits include the quota of that file.
+    pub(crate) async fn fetch_limits(&self, id: Option<&str>) -> Result<(), ClientError> {
+        self.learn_limits(self.transfer.api.upload_limits(id).await?)
     }
 
     /// Returns a writer for one file, which gets the limits with its first request about that.
@@ -62,15 +69,14 @@ impl Writer {
         let mut options = options.clone();
         let compares_keys = options.keep_encrypted;
         options.keep_encrypted = compares_keys && key.is_none();
-        if let Some(chunk_size) = &mut options.chunk_size {
-            *chunk_size = content_size(key, MAX_CHUNK).min(*chunk_size);
-        }
         Ok(Self {
+            keys: WriterKeys::new(key),
             transfer,
             options,
             compares_keys,
             rules: None,
             current_hash: None,
+            is_in_place: false,
             limits: OnceLock::new(),
             forwards: AtomicBool::new(false),
             notices: Mutex::default(),
@@ -82,7 +88,7 @@ impl Writer {
 
     /// Takes the limits of a response, unless it has some already.
     pub(super) fn learn_limits(&self, limits: UploadLimits) -> Result<(), ClientError> {
-        let limits = for_content(limits, self.key())?;
+        let limits = supported(limits)?;
         self.limits.get_or_init(|| limits);
         Ok(())
     }
@@ -93,6 +99,11 @@ impl Writer {
 
     /// Returns the limits. Until the coordinator has sent them, they permit any small file.
     pub(crate) fn limits(&self) -> UploadLimits {
+        for_content(self.stored_limits(), self.keys.has_any())
+    }
+
+    /// Like [`Self::limits`], with the stored size of a chunk.
+    pub(crate) fn stored_limits(&self) -> UploadLimits {
         self.limits.get().copied().unwrap_or_else(|| UploadLimits {
             max_file_size: i64::MAX,
             max_chunk_size: MAX_CHUNK.cast_signed(),
@@ -157,20 +168,10 @@ impl Writer {
         report.copies = *self.copies.lock();
     }
 
-    /// Returns the key with which new content is encrypted.
-    pub(crate) fn key(&self) -> Option<&EncryptionKey> {
-        self.transfer.files.keys.for_writing()
-    }
-
     /// Returns the durability as requests state it, where 0 leaves it to the coordinator.
     pub(crate) fn requested_copies(&self) -> u32 {
         let durability = self.options.durability.unwrap_or(0);
         u32::try_from(durability).unwrap_or(u32::MAX)
-    }
-
-    /// Returns the limits for one file, including its quota. This costs a request.
-    pub(crate) async fn limits_for(&self, id: &str) -> Result<UploadLimits, ClientError> {
-        limits(&self.transfer, Some(id)).await
     }
 
     /// Returns a name that no other writer uses.
@@ -185,21 +186,40 @@ impl Writer {
     }
 }
 
-/// Returns the limits of uploads, optionally for one file.
-pub(crate) async fn limits(transfer: &Transfer, id: Option<&str>) -> Result<UploadLimits, ClientError> {
-    let limits = transfer.api.upload_limits(id).await?;
-    for_content(limits, transfer.files.keys.for_writing())
+/// Returns the limits for one file, including its quota, with the stored size of a chunk.
+pub(crate) async fn limits(transfer: &Transfer, id: &str) -> Result<UploadLimits, ClientError> {
+    supported(transfer.api.upload_limits(Some(id)).await?)
 }
 
-/// Gives the size of a chunk in bytes of content, which is less than the stored size if that is encrypted.
-///
-/// Every write reads the limits, so this is also where it refuses a cluster that would drop its attributes.
-fn for_content(mut limits: UploadLimits, key: Option<&EncryptionKey>) -> Result<UploadLimits, ClientError> {
+/// Every write reads the limits, so this is where it refuses a cluster that would drop its attributes.
+fn supported(limits: UploadLimits) -> Result<UploadLimits, ClientError> {
     if !limits.can_keep_attributes {
         let problem = "storing files needs release 0.19 and its data version 16".to_owned();
         return Err(ClientError::CoordinatorTooOld { problem });
     }
-    let largest_stored = limits.max_chunk_size.unsigned_abs().min(MAX_CHUNK);
-    limits.max_chunk_size = content_size(key, largest_stored).cast_signed();
     Ok(limits)
+}
+
+/// Gives the size of a chunk in bytes of content, which is less than the stored size if that is encrypted.
+pub(crate) fn for_content(mut limits: UploadLimits, is_encrypted: bool) -> UploadLimits {
+    let mut largest = limits.max_chunk_size.unsigned_abs().min(MAX_CHUNK);
+    if is_encrypted {
+        largest = zephyrfs_cipher::content_size(largest);
+    }
+    limits.max_chunk_size = largest.cast_signed();
+    limits
+}
+
+/// Returns the user's chunk size. One that the limits allow for plain content is reduced until its encrypted chunks fit too.
+pub(crate) fn chosen_chunk_size(
+    chosen: Option<u64>,
+    limits: UploadLimits,
+    is_encrypted: bool,
+) -> Option<u64> {
+    let largest = |is_encrypted| for_content(limits, is_encrypted).max_chunk_size.unsigned_abs();
+    let chosen = chosen?;
+    if chosen > largest(false) {
+        return Some(chosen);
+    }
+    Some(chosen.min(largest(is_encrypted)))
 }

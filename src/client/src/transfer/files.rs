@@ -8,6 +8,7 @@ use zephyrfs_api_client::{Api, Client, Forwarding, NodeClient};
 use zephyrfs_cipher::EncryptionKey;
 use zephyrfs_runtime::Random;
 
+use super::cluster_keys::KeyCache;
 use super::node_list::NodeList;
 use super::speeds::Speeds;
 use super::speeds::limit::RateLimit;
@@ -30,6 +31,7 @@ pub struct Files {
     pub(crate) progress: Arc<dyn Fn(u64, u64) + Send + Sync>,
     pub(crate) confirm: Arc<Confirmation>,
     pub(crate) keys: Keys,
+    pub(crate) key_cache: Arc<KeyCache>,
     pub(crate) zone: Option<String>,
     pub(crate) proxied: Option<Proxied>,
     pub(crate) speeds: Speeds,
@@ -45,6 +47,7 @@ impl Files {
             random: Random::default(),
             timeout: TIMEOUT,
             keys: Keys::default(),
+            key_cache: Arc::default(),
             proxied: None,
             speeds: Speeds::default(),
             zone: None,
@@ -92,17 +95,17 @@ impl Files {
         }
     }
 
-    /// Encrypts new files with the first key, and reads files with any of them.
+    /// Encrypts new files with the first key, and reads files with any of them. Without this, a secure cluster supplies the keys.
     ///
-    /// Files without encryption are then refused, because any writer could have stored them.
+    /// Files without encryption, or with a key of the cluster, are then refused, because any writer could have stored them.
     #[must_use]
     pub fn with_encryption(mut self, keys: Vec<EncryptionKey>) -> Self {
         self.keys.all = keys;
         self
     }
 
-    /// Reads files without encryption even [with keys](Self::with_encryption). Without keys, stores files even in a folder whose
-    /// files are all encrypted.
+    /// Reads files without encryption, or with a key of the cluster, even [with own keys](Self::with_encryption). Without own keys, stores
+    /// files even in a folder whose files all have one.
     #[must_use]
     pub const fn with_unencrypted(mut self, is_allowed: bool) -> Self {
         self.keys.allows_plain = is_allowed;

@@ -1,6 +1,7 @@
 //! The state that everything within one call of [`Files`] shares: known nodes, their speeds and failures, and tickets.
 
 pub(crate) mod backoff;
+pub(crate) mod cluster_keys;
 pub(crate) mod files;
 pub(crate) mod growth;
 pub(crate) mod node_list;
@@ -35,6 +36,8 @@ pub(crate) struct Transfer {
     pub(crate) api: Api,
     done_bytes: AtomicU64,
     total_bytes: AtomicU64,
+    /// Bytes that copies, moves and restores have sent to storage nodes.
+    pub(crate) reencrypted_bytes: AtomicU64,
     pub(crate) node_list: Mutex<Option<Arc<NodeList>>>,
     /// Those that have come with the lookup of a file.
     pub(crate) some_nodes: OnceLock<Arc<NodeList>>,
@@ -57,6 +60,7 @@ impl Transfer {
             api: files.api().with_circuit_breaker(),
             done_bytes: AtomicU64::new(0),
             total_bytes: AtomicU64::new(0),
+            reencrypted_bytes: AtomicU64::new(0),
             node_list: Mutex::default(),
             some_nodes: OnceLock::new(),
             window: Window::new(),

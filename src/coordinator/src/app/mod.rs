@@ -6,6 +6,7 @@ mod descriptors;
 mod disk_space;
 mod error;
 mod exposure;
+mod keys;
 mod listeners;
 mod memory;
 mod opened;

@@ -24,6 +24,7 @@ use zephyrfs_tls::Port;
 
 use super::descriptors::ConnectionLimits;
 use super::error::AppError;
+use super::keys::SpareKeys;
 use super::listeners::BoundPorts;
 use super::opened::OpenedEngine;
 use super::start_report::report_start;
@@ -191,6 +192,7 @@ impl<'c> Parts<'c> {
             IdSource::random(),
             self.metrics.commands(),
         ));
+        SpareKeys::of(config).load_into(&service.keys);
         self.gate.read_tokens_from(Arc::clone(&service));
         self.tls.update_revocations(&service).await;
         self.follow_credentials(Arc::clone(&service), ports);
@@ -294,6 +296,12 @@ impl<'c> Parts<'c> {
                     access.keep_key_published().await;
                 });
         }
+        let (spare_keys, keys) = (SpareKeys::of(config), Arc::clone(&service.keys));
+        self.tasks
+            .background
+            .supervise("keys of the cluster", move || async move {
+                spare_keys.follow(&keys).await
+            });
         let node_backups = Arc::clone(&service.node_backups);
         self.tasks.background.supervise(
             "backups on nodes",

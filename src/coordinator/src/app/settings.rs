@@ -153,6 +153,7 @@ pub(super) fn limits(config: &Config) -> Limits {
 pub(super) fn service(config: &Config) -> Settings {
     Settings {
         is_secure: config.is_secure(),
+        is_enforced: config.auth.mode == config::AuthMode::Enforce,
         are_backups_copied: config.backup.copied_elsewhere,
         node_backup_interval: config
             .backup

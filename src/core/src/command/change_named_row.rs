@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::KeyChange;
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::NodeId;
@@ -51,6 +52,9 @@ pub enum NamedChange {
         /// The file was counted before, and will not arrive.
         is_given_up: bool,
     },
+    /// Changes the keys that the cluster keeps.
+    #[serde(rename = "Keys@17")]
+    Keys(Box<KeyChange>),
 }
 
 impl ChangeNamedRow {
@@ -62,6 +66,10 @@ impl ChangeNamedRow {
                 Some(node.clone())
             }
             NamedChange::Assign { node } => Some(node.clone()),
+            NamedChange::Keys(change) => {
+                named.extend(change.further_row());
+                None
+            }
             NamedChange::Create(_) | NamedChange::Revoke | NamedChange::CountDrop { .. } => None,
         };
         ReadSet {
@@ -156,6 +164,9 @@ impl ChangeNamedRow {
             token: self.id.clone(),
         };
         let mutation = match &self.change {
+            NamedChange::Keys(change) => return change.decide(view, context),
+            // An operator can name any row as the token to revoke.
+            _ if known.is_some_and(NamedRow::is_irreplaceable) => return Err(unknown()),
             NamedChange::Create(new) => {
                 Mutation::PutNamed(self.id.clone(), new.clone().created_at(context.now))
             }

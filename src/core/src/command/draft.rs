@@ -24,6 +24,8 @@ pub(super) struct Draft<'v> {
     others: Vec<Mutation>,
     /// The content comes from versions, so no budget for history applies.
     pub(super) is_restore: bool,
+    /// The content only gets encrypted, so neither a budget nor a demand for an own key applies.
+    pub(super) is_in_place: bool,
 }
 
 impl<'v> Draft<'v> {
@@ -34,6 +36,7 @@ impl<'v> Draft<'v> {
             context,
             others: Vec::new(),
             is_restore: false,
+            is_in_place: false,
         }
     }
 
@@ -179,6 +182,7 @@ impl<'v> Draft<'v> {
             let is_new = |row: &&FileRow| {
                 id.stage() != Stage::Deleted
                     && !id.is_part()
+                    && !self.is_in_place
                     && !row.provenance.is_restored
                     && before.files.get(id).is_none_or(|old| !old.has_same_content(row))
             };
@@ -189,7 +193,7 @@ impl<'v> Draft<'v> {
             budgets::measure(id, before, &mut self.view);
             self.apply_policies(id);
         }
-        if !self.is_restore && before.policies.counts_history() {
+        if !self.is_restore && !self.is_in_place && before.policies.counts_history() {
             budgets::check_writes(&changed, before, &self.view)?;
         }
         let view = &self.view;

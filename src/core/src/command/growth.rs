@@ -12,6 +12,7 @@ impl Command {
             }
             Self::ChangeNamedRow(command) => {
                 matches!(&command.change, NamedChange::Create(new) if new.is_link())
+                    || matches!(&command.change, NamedChange::Keys(change) if change.adds_key())
             }
             Self::RegisterNode(_)
             | Self::UnregisterNode(_)
@@ -39,6 +40,7 @@ impl Command {
             | Self::AssignVerifications(_)
             | Self::RecordVerifications(_)
             | Self::RevokeDeletions(_)
+            | Self::EncryptInPlace(_)
             | Self::DiscardFiles(_)
             | Self::ChangePolicy(_)
             | Self::ApplyPolicies(_)

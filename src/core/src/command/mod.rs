@@ -8,6 +8,7 @@ mod assign_replicas;
 mod assign_verifications;
 mod author;
 mod budgets;
+mod change_keys;
 mod change_named_row;
 mod compose_file;
 mod copies;
@@ -15,6 +16,7 @@ mod delete_copies;
 mod delete_file;
 mod discard_files;
 mod draft;
+mod encrypt_in_place;
 mod expire_nodes;
 mod finish_drains;
 mod forget_expired;
@@ -49,12 +51,14 @@ pub use abandon_tasks::{AbandonTasks, UNREGISTERED_TASK_LIFETIME};
 pub use assign_replicas::{AssignReplicas, CopyPlan};
 pub use assign_verifications::{AssignVerifications, VerificationPlan};
 pub use author::Author;
+pub use change_keys::KeyChange;
 pub use change_named_row::{ChangeNamedRow, NamedChange};
 pub use compose_file::{ComposeFile, FolderRename, Source, VouchedCopy, confirmed_copies};
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf, DeleteWithFolder};
 pub use discard_files::DiscardFiles;
 pub(crate) use draft::is_kept;
+pub use encrypt_in_place::EncryptInPlace;
 pub use expire_nodes::ExpireNodes;
 pub use finish_drains::FinishDrains;
 pub use forget_expired::ForgetExpired;
@@ -185,6 +189,9 @@ pub enum Command {
     /// Deletes a file as a part of a whole folder.
     #[serde(rename = "DeleteWithFolder@17")]
     DeleteWithFolder(DeleteWithFolder),
+    /// Gives a file or a version encrypted chunks.
+    #[serde(rename = "EncryptInPlace@17")]
+    EncryptInPlace(EncryptInPlace),
     /// Deletes a remembered request.
     #[cfg(test)]
     #[serde(rename = "ForgetRequest@18")]
@@ -226,6 +233,7 @@ impl Command {
             Self::BeginUpload(command) => command.reads(),
             Self::PromoteFile(command) => command.composition().reads(),
             Self::ComposeFile(command) => command.reads(),
+            Self::EncryptInPlace(command) => command.reads(),
             Self::DiscardFiles(command) => command.reads(),
             Self::ChangePolicy(_) => ChangePolicy::reads(),
             Self::ApplyPolicies(command) => command.reads(),
@@ -268,6 +276,7 @@ impl Command {
             Self::BeginUpload(_) => "begin_upload",
             Self::PromoteFile(_) => "promote_file",
             Self::ComposeFile(_) => "compose_file",
+            Self::EncryptInPlace(_) => "encrypt_in_place",
             Self::DiscardFiles(_) => "discard_files",
             Self::ChangePolicy(_) => "change_policy",
             Self::ApplyPolicies(_) => "apply_policies",
@@ -333,6 +342,7 @@ impl Command {
             Self::BeginUpload(command) => command.decide(id, view, context),
             Self::PromoteFile(command) => command.decide(id, view, context),
             Self::ComposeFile(command) => command.decide(id, view, context),
+            Self::EncryptInPlace(command) => command.decide(view, context),
             Self::DiscardFiles(command) => command.decide(id, view, context),
             Self::ChangePolicy(command) => command.decide(id, view, context),
             Self::ApplyPolicies(command) => command.decide(view, context),

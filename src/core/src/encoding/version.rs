@@ -59,6 +59,9 @@ impl Version {
     /// First version in which a commit can bring the begin of its upload.
     pub const DEFERRED_BEGINS: Self = Self(17);
 
+    /// First version in which the cluster keeps keys.
+    pub const CLUSTER_KEYS: Self = Self(17);
+
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(17);
     /// The next version, which only tests support.

@@ -28,6 +28,8 @@ pub(crate) enum Mandate {
     Expiry(Lifetimes),
     /// Versions end early: an operator purges them, or they [give way](versions::gives_way).
     Purge,
+    /// An operator encrypts a version in place. It keeps its size, its attributes and its times.
+    Encryption,
     /// The leader deletes chunks that have been unreferenced since before this time.
     Garbage(Timestamp),
 }
@@ -42,6 +44,7 @@ impl Mandate {
             Command::PromoteFile(command) => Self::Write(command.keep_for),
             Command::ComposeFile(command) => Self::Write(command.keep_for),
             Command::DiscardFiles(command) => command.lifetimes.map_or(Self::Purge, Self::Expiry),
+            Command::EncryptInPlace(_) => Self::Encryption,
             Command::DeleteCopies(command) => Self::Garbage(command.unreferenced_since),
             _ => Self::None,
         }

@@ -10,7 +10,7 @@ use crate::effects::Mutation;
 use crate::id::{ChunkId, FileId, Stage, is_hash};
 use crate::rejection::Rejection;
 use crate::retention::Retention;
-use crate::row::{ChunkRow, FileRow};
+use crate::row::{ChunkRow, FileRow, cluster_key_of};
 use crate::units::{ByteSize, Millis};
 use crate::view::View;
 
@@ -66,6 +66,16 @@ pub(crate) fn has_same_sizes(
     let size = |row: &FileRow, id| row.provenance.sizes.get(id).copied().or_else(|| stored(id));
     let mut declared = one.provenance.sizes.keys().chain(other.provenance.sizes.keys());
     one.provenance.sizes == other.provenance.sizes || declared.all(|id| size(one, id) == size(other, id))
+}
+
+/// Returns true if a row differs from an earlier one only as far as encryption with a key of the cluster requires.
+fn is_encrypted_form(old: &FileRow, new: &FileRow) -> bool {
+    let times = |row: &FileRow| (row.current_since(), row.written_at(), row.named_since());
+    old.is_encryptable()
+        && cluster_key_of(new.hash.as_str()).is_some()
+        && old.size == new.size
+        && old.attributes_id() == new.attributes_id()
+        && times(old) == times(new)
 }
 
 /// Returns the chunks that get other content, each with its earlier and its new row.
@@ -164,6 +174,7 @@ pub(super) fn check(
             versions.any(|version| reads_alike(old, version))
         };
         let is_safe = new.is_some_and(|new| reads_alike(old, new))
+            || mandate == Mandate::Encryption && new.is_some_and(|new| is_encrypted_form(old, new))
             || may_end(file, old, mandate, view, context)
             || file.is_current() && (leaves_version() || overwrites_own_chunk(old, mutations, view, context));
         if !is_safe {

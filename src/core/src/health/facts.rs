@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{BackupFacts, HistoryFacts};
+use super::{BackupFacts, HistoryFacts, KeyFacts};
 use crate::NodeMap;
 use crate::directory::Directory;
 use crate::engine::FullDisks;
@@ -42,6 +42,10 @@ pub struct Facts<'a> {
     pub backups: BackupFacts,
     /// The room that versions take.
     pub history: &'a HistoryFacts,
+    /// The plain content in a cluster that encrypts.
+    pub plain: super::PlainFacts,
+    /// The keys that the cluster keeps.
+    pub keys: &'a KeyFacts,
     /// The replicas that nodes should know.
     pub directory: &'a Directory,
     /// Nodes that called during a recovery, but were not in its backup.

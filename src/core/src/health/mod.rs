@@ -9,7 +9,9 @@ mod directory;
 mod facts;
 mod files;
 mod history;
+mod keys;
 mod nodes;
+mod plain;
 mod problem;
 mod replicas;
 #[cfg(test)]
@@ -23,7 +25,9 @@ pub use backups::{BackupFacts, SurvivingBackup};
 pub use facts::{Counts, Facts, HealthSettings};
 pub use files::{CanRead, Doubt, MayFail};
 pub use history::HistoryFacts;
+pub use keys::{KeyFacts, Readiness};
 pub use nodes::is_nearly_full;
+pub use plain::{PlainContent, PlainFacts};
 pub use problem::{Details, ExpiringCertificate, Problem, ProblemKind, Severity};
 pub use replicas::{ReplicaFacts, ReplicaProblem, replica_problems};
 pub use text::describe_links;
@@ -56,9 +60,11 @@ pub fn diagnose(facts: &Facts<'_>) -> Diagnosis {
     problems.extend(nodes.problems);
     problems.extend(files::problems(facts));
     problems.extend(history::problems(facts, uploads.problem.as_ref()));
+    problems.extend(facts.plain.problems());
     problems.extend(uploads.problem);
     problems.extend(backups::problems(facts, &backup));
     problems.extend(directory::problems(facts));
+    problems.extend(keys::problem(facts.keys, facts.now));
     problems.retain(|problem| problem.count > 0);
     problems.sort_by_key(|problem| problem.kind);
 

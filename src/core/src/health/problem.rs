@@ -56,6 +56,7 @@ macro_rules! problem_kinds {
 problem_kinds! {
     FilesLost, "files_lost", Critical;
     FilesUnavailable, "files_unavailable", Critical;
+    KeysLocked, "keys_locked", Critical;
     DatabaseRefusesWrites, "database_refuses_writes", Critical;
     RepairStopped, "repair_stopped", Critical;
     ReplicasDiffer, "replicas_differ", Critical;
@@ -89,6 +90,7 @@ problem_kinds! {
     HistoryTakesSpace, "history_takes_space", Warning;
     HistoryBudgetFull, "history_budget_full", Warning;
     SharedHistoryFull, "shared_history_full", Warning;
+    PlainContent, "plain_content", Warning;
     DrainsBlocked, "drains_blocked", Warning;
     CertificatesExpire, "certificates_expire", Warning;
     WidePrefixes, "wide_prefixes", Warning;
@@ -99,6 +101,9 @@ problem_kinds! {
     SpaceHeldForBackup, "space_held_for_backup", Warning;
     NoSurvivingBackup, "no_surviving_backup", Warning;
     NoUpgradeBackup, "no_upgrade_backup", Warning;
+    NoRecoveryKey, "no_recovery_key", Warning;
+    OldClients, "old_clients", Warning;
+    EncryptionWaits, "encryption_waits", Notice;
     TooFewNodes, "too_few_nodes", Notice;
     AllNodesSleep, "all_nodes_sleep", Notice;
     NodesAsleep, "nodes_asleep", Notice;
@@ -108,6 +113,7 @@ problem_kinds! {
     FilesDegraded, "files_degraded", Notice;
     FilesUnconfirmed, "files_unconfirmed", Notice;
     NodesInDoubt, "nodes_in_doubt", Notice;
+    PlainContentPermitted, "plain_content_permitted", Notice;
     TimeAhead, "time_ahead", Notice;
     ConversionsAwaitTraffic, "conversions_await_traffic", Notice;
     ConversionsAwaitSleepers, "conversions_await_sleepers", Notice;
@@ -167,6 +173,8 @@ pub enum Details {
     },
     /// Folders, each with the size of its history.
     Folders(Vec<(String, ByteSize)>),
+    /// Files and versions that are not encrypted.
+    Plain(super::PlainContent),
     /// The affected nodes.
     Nodes(Vec<NodeId>),
     /// The nodes that have not learned a change.
@@ -182,6 +190,17 @@ pub enum Details {
     Replicas(Vec<String>),
     /// Names of the replicas, each with the id of its recovery key.
     Keys(Vec<(String, Option<String>)>),
+    /// The replicas that cannot open the master secret.
+    Locked {
+        /// Their names.
+        replicas: Vec<String>,
+        /// Ids of the recovery keys that would open it.
+        recovery_keys: Vec<String>,
+    },
+    /// Descriptions of programs that have called.
+    Callers(Vec<String>),
+    /// Days until the problem ends by itself.
+    DaysLeft(u64),
     /// Nodes that keep failing to read from others, ordered by witness and cause.
     Links(Vec<BrokenLink>),
     /// The expiring certificates.

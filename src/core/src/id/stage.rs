@@ -13,6 +13,8 @@ const SEPARATOR: char = '\u{1}';
 const TIME_DIGITS: usize = 12;
 /// Start of the token of a part. Those of other uploads are hex digits.
 const PART: &str = "part-";
+/// Start of the token of an upload that encrypts stored content in place.
+const IN_PLACE: &str = "in-place-";
 
 /// Stage in the life of a file. Ids sort in this order, so the first sharer of a chunk has the earliest stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +54,18 @@ impl FileId {
     /// Returns true for the id of a [part](Self::part).
     pub fn is_part(&self) -> bool {
         self.stage() == Stage::Upload && self.parts().1.starts_with(PART)
+    }
+
+    /// Returns the id of an upload for [`EncryptInPlace`](crate::command::EncryptInPlace). It takes the place of stored content, so
+    /// no quota or policy refuses its begin.
+    #[must_use]
+    pub fn in_place_upload(&self, name: &str) -> Self {
+        self.staged(Stage::Upload, &format!("{IN_PLACE}{name}"))
+    }
+
+    /// Returns true for the id of [such an upload](Self::in_place_upload).
+    pub fn is_in_place_upload(&self) -> bool {
+        self.stage() == Stage::Upload && self.parts().1.starts_with(IN_PLACE)
     }
 
     /// Returns the start of the ids of all uploads or versions of this file, without the mark of their stage.

@@ -52,3 +52,10 @@ impl Announcement {
         self.node_cas.iter().any(|id| other.node_cas.contains(id))
     }
 }
+
+impl AnnouncementRow {
+    /// Returns the id of the row of a replica.
+    pub fn id_of(replica: &str) -> String {
+        format!("replica-{replica}")
+    }
+}

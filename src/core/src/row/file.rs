@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{AppliedPolicies, ChunkRow, Metadata};
-use crate::id::{ChunkId, ContentHash, FileId, NodeId};
+use crate::id::{ChunkId, ContentHash, FileId, NodeId, is_hash};
 use crate::units::{ByteSize, Timestamp};
 
 /// A file in any [`Stage`](crate::id::Stage).
@@ -176,6 +176,25 @@ impl FileRow {
             || self.metadata.is_some()
     }
 
+    /// Returns true if the cluster may encrypt this content with its keys, or has done so.
+    ///
+    /// Nodes of the previous server read their registered files themselves. An author who has only named chunks must not get the
+    /// content of others under its key.
+    pub fn is_encryptable(&self) -> bool {
+        self.is_uploaded()
+            && !self.provenance.is_unproven
+            && !has_own_key(self.hash.as_str())
+            && !self.chunks.is_empty()
+            && self.chunks.iter().all(|chunk| is_hash(chunk.id.as_str()))
+    }
+
+    /// Returns the [digests](Metadata::DIGESTS), or an empty text.
+    pub fn digests(&self) -> &str {
+        let metadata = self.metadata.as_deref();
+        let digests = metadata.and_then(|metadata| metadata.values.get(Metadata::DIGESTS));
+        digests.map_or("", String::as_str)
+    }
+
     /// Keeps an uploaded file uploaded when its version goes on in this row, which may have an owner.
     pub(crate) const fn inherit_retention(&mut self, earlier: &Self) {
         if earlier.is_uploaded() && !self.is_uploaded() {
@@ -296,9 +315,32 @@ impl FileRow {
     }
 }
 
-/// Returns true if a file with this hash says that its client has encrypted it.
+/// Start of the hash of an encrypted file, and the top-level name of the files whose id is that hash.
+pub const SEAL_PREFIX: &str = "enc1-";
+
+/// Returns true if a file with this hash says that its client has encrypted it, with a key of either kind.
 pub fn is_encrypted(hash: &str) -> bool {
-    hash.starts_with("enc1-")
+    hash.starts_with(SEAL_PREFIX)
+}
+
+/// Returns true if a file with this hash is encrypted with a key that the cluster does not have.
+pub fn has_own_key(hash: &str) -> bool {
+    is_encrypted(hash) && cluster_key_of(hash).is_none()
+}
+
+/// Returns the id of the key of a file with this hash, if the cluster keeps that key.
+pub fn cluster_key_of(hash: &str) -> Option<&str> {
+    let id = hash.strip_prefix(SEAL_PREFIX)?.split('-').next()?;
+    id.starts_with('k').then_some(id)
+}
+
+/// Returns the top-level name whose key encrypts the file with this public id. Clients use the same rule in `zephyrfs-cipher`.
+pub fn key_folder_of(id: &str) -> &str {
+    match id.match_indices('/').find(|(at, _)| *at > 0) {
+        Some((at, _)) => &id[..at],
+        None if id.starts_with(SEAL_PREFIX) => SEAL_PREFIX,
+        None => id,
+    }
 }
 
 /// Returns the bytes of content in a chunk of a file with this hash. Encryption adds 16 to each frame of 1 MiB.

@@ -38,7 +38,7 @@ impl Group {
     fn of(name: &str) -> Self {
         if let Some(position) = SETTINGS.iter().position(|setting| *setting == name) {
             Self::Setting(position)
-        } else if name == "digests" || name.starts_with("s3.") {
+        } else if name == Metadata::DIGESTS || name.starts_with("s3.") {
             Self::Computed
         } else if name.starts_with("http.") {
             Self::Headers
@@ -49,6 +49,9 @@ impl Group {
 }
 
 impl Metadata {
+    /// The value in which a gateway keeps the ETag. It is encrypted with the key of its file.
+    pub const DIGESTS: &'static str = "digests";
+
     /// The tags of an object. They stay private even if the object is public.
     pub const TAGS: &'static str = "s3.tags";
 

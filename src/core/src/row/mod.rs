@@ -17,6 +17,7 @@ mod disk;
 mod drain;
 mod file;
 mod history;
+mod keys;
 mod knowledge;
 mod link;
 mod metadata;
@@ -52,9 +53,11 @@ pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
 pub use file::{
-    Attributes, Fate, FileChunk, FileKind, FileRow, MovedFrom, Provenance, content_size, is_encrypted,
+    Attributes, Fate, FileChunk, FileKind, FileRow, MovedFrom, Provenance, SEAL_PREFIX, cluster_key_of,
+    content_size, has_own_key, is_encrypted, key_folder_of,
 };
 pub use history::{Gap, History, Timeline};
+pub use keys::{FolderKey, FolderKeys, HandOver, KeyNote, KeyRecord, KeyRow, Wrap, WrapKind, WrappedSecret};
 pub use knowledge::{KeptBackup, Knowledge};
 pub use link::{DropRoom, Link, LinkOperation, LinkRow};
 pub use metadata::Metadata;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::stored::StoredNamedRow;
-use super::{AnnouncementRow, LinkRow, TokenRow};
+use super::{AnnouncementRow, KeyRecord, KeyRow, LinkRow, TokenRow};
 use crate::id::NodeId;
 use crate::units::Timestamp;
 
@@ -22,6 +22,8 @@ pub enum NamedRow {
     CertificateWarning(CertificateWarningRow),
     /// The mark of a recovery.
     Recovery(RecoveryRow),
+    /// A part of the keys that the cluster keeps.
+    Keys(KeyRow),
 }
 
 /// A replica's report that a certificate expires soon.
@@ -60,7 +62,13 @@ impl NamedRow {
             Self::Announcement(row) => &row.replica,
             Self::CertificateWarning(warning) => &warning.text,
             Self::Recovery(_) => RecoveryRow::ID,
+            Self::Keys(_) => "keys",
         }
+    }
+
+    /// Returns true if files would be lost without the row.
+    pub(crate) fn is_irreplaceable(&self) -> bool {
+        matches!(self, Self::Keys(row) if !matches!(*row.record, KeyRecord::Note(_)))
     }
 
     /// Returns true if the row is no longer valid.
@@ -75,6 +83,7 @@ impl NamedRow {
             Self::Announcement(row) => row.created_at,
             Self::CertificateWarning(warning) => warning.created_at,
             Self::Recovery(recovery) => recovery.backup_at,
+            Self::Keys(row) => row.written_at,
         }
     }
 
@@ -83,6 +92,7 @@ impl NamedRow {
             Self::Token(token) => token.expires_at,
             Self::Link(row) => Some(row.expires_at),
             Self::CertificateWarning(warning) => Some(warning.expires_at),
+            Self::Keys(row) => row.expires_at,
             Self::Announcement(_) | Self::Recovery(_) => None,
         }
     }

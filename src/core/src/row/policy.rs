@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::{FileKind, FileRow, is_encrypted};
+use super::{FileKind, FileRow, has_own_key};
 use crate::id::form::{common_start, composed};
 use crate::id::{FileId, RequestId};
 use crate::rejection::Rejection;
@@ -25,7 +25,7 @@ pub struct PolicySettings {
     /// Time after its last write at which a file is deleted.
     #[serde(default, rename = "expire_after@15")]
     pub expire_after: Option<Millis>,
-    /// New content must be encrypted by its client.
+    /// New content must have an own key. `Some(false)` also permits plain content in a cluster that encrypts.
     #[serde(default, rename = "requires_encryption@15")]
     pub requires_encryption: Option<bool>,
     /// The current files that can be read without credentials.
@@ -49,9 +49,9 @@ pub enum Publicity {
     /// None.
     #[default]
     Off,
-    /// Those that are not encrypted.
+    /// Those that are plain, or have a key that the cluster keeps.
     On,
-    /// Also encrypted ones, which a gateway with the key decrypts for everybody.
+    /// Also those with an own key, which a gateway with the key decrypts for everybody.
     IncludingEncrypted,
 }
 
@@ -76,7 +76,7 @@ impl Publicity {
     pub fn covers(self, row: &FileRow) -> bool {
         let is_permitted = match self {
             Self::Off => false,
-            Self::On => !is_encrypted(row.hash.as_str()),
+            Self::On => !has_own_key(row.hash.as_str()),
             Self::IncludingEncrypted => true,
         };
         is_permitted && *row.kind() == FileKind::Regular && !row.provenance.is_unproven
@@ -415,6 +415,11 @@ impl Policies {
             .any(|(_, row)| row.settings.requires_encryption.is_some())
     }
 
+    /// Returns true if an operator has permitted plain content in a file, with `--encryption optional`.
+    pub fn permit_plain(&self, file: &FileId) -> bool {
+        self.decide_encryption(file) && self.encryption_of(file).is_none()
+    }
+
     /// Returns what the policies make public under an id. Uploads and earlier versions never are.
     pub fn publicity(&self, file: &FileId) -> Publicity {
         let mut policies = self.of(file).filter(|_| file.is_current());
@@ -437,7 +442,7 @@ impl Policies {
     /// Checks that a file may get this content.
     pub(crate) fn check_encryption(&self, file: &FileId, row: &FileRow) -> Result<(), Rejection> {
         match self.encryption_of(file) {
-            Some(prefix) if *row.kind() == FileKind::Regular && !is_encrypted(row.hash.as_str()) => {
+            Some(prefix) if *row.kind() == FileKind::Regular && !has_own_key(row.hash.as_str()) => {
                 Err(Rejection::NotEncrypted {
                     prefix: prefix.clone(),
                 })

@@ -272,6 +272,13 @@ golden!(commands, "command", Command {
         deletion: DeleteFile { file: "a/b".into(), keep_for: Millis::new(3) },
         levels: 2,
     }),
+    Command::EncryptInPlace(_) => Command::EncryptInPlace(zephyrfs_core::command::EncryptInPlace {
+        target: "a".into(),
+        content_id: "c".to_owned(),
+        hash: "h".into(),
+        digests: "d".to_owned(),
+        part: "p".into(),
+    }),
 });
 
 golden!(restores_of_earlier_names, "restore_17", ComposeFile {
@@ -506,6 +513,9 @@ golden!(rejections, "rejection", Rejection {
         room: ByteSize::new(2),
         growth: ByteSize::new(4),
     },
+    Rejection::KeysUnchanged { .. } => Rejection::KeysUnchanged { reason: "r".into() },
+    Rejection::OtherFolderKey { .. } => Rejection::OtherFolderKey { file: "f".into() },
+    Rejection::StaleKey { .. } => Rejection::StaleKey { file: "f".into() },
 });
 
 #[test]

@@ -10,5 +10,6 @@
 mod fixture;
 
 mod examples;
+mod keys;
 mod log;
 mod rows;

@@ -8,9 +8,9 @@ use zephyrfs_core::row::stored::StoredDisk as DiskState;
 use zephyrfs_core::row::{
     AfterDrain, Announcement, AnnouncementRow, AppliedPolicies, Attributes, Cause, CertificateWarningRow,
     ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState, Fate, FileKind, FileRow, Fingerprint, Form,
-    HeartbeatRow, History, Link, LinkOperation, LinkRow, NamedRow, NodeStatus, ObservedState, PolicyRow,
-    PolicySettings, Provenance, Reach, RecoveryRow, ReleaseRow, RepairControl, Reprieve, RequestRow, Row,
-    Shard, Sighting, TaskKind, TaskReason, TokenKind, TokenRow,
+    HeartbeatRow, History, KeyNote, KeyRecord, KeyRow, Link, LinkOperation, LinkRow, NamedRow, NodeStatus,
+    ObservedState, PolicyRow, PolicySettings, Provenance, Reach, RecoveryRow, ReleaseRow, RepairControl,
+    Reprieve, RequestRow, Row, Shard, Sighting, TaskKind, TaskReason, TokenKind, TokenRow,
 };
 use zephyrfs_core::row::{Gap, Timeline};
 use zephyrfs_core::units::{ByteSize, Millis};
@@ -196,6 +196,11 @@ golden!(named_rows, "named_row", NamedRow {
         expires_at: time(2),
     }),
     NamedRow::Recovery(_) => NamedRow::Recovery(RecoveryRow { later_nodes: Vec::new(), lost_cluster: 7, backup_at: time(1) }),
+    NamedRow::Keys(_) => NamedRow::Keys(KeyRow {
+        record: Box::new(KeyRecord::Note(KeyNote::Watching)),
+        written_at: time(1),
+        expires_at: Some(time(2)),
+    }),
 });
 
 golden!(disk_states, "disk_state", DiskState {

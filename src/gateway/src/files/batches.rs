@@ -1,10 +1,11 @@
 //! Looks up and deletes many files with a few calls to the coordinator.
 
-use zephyrfs_client::proxy::{ANY_NAME, change_files, find_first_files};
+use zephyrfs_client::ClientError;
+use zephyrfs_client::proxy::{ANY_NAME, FileKeys, find_first_files};
 use zephyrfs_proto::coordinator::FileRecord;
 use zephyrfs_proto::rest::{FileAction, FileChange, SoughtFile};
 
-use super::{CallerFiles, Conditions, DIGESTS};
+use super::{CallerFiles, Conditions, Digests, ids_and_hashes};
 use crate::failure::{Code, Failure, Result, found};
 
 /// A file to delete.
@@ -54,9 +55,16 @@ impl CallerFiles {
         for change in changes {
             results.push(change.map(|change| due.push(change)));
         }
-        let outcomes = change_files(&self.api(), due, names).await;
+        let outcomes = self
+            .caller
+            .change_files(due, names, &self.budgets().content)
+            .await;
         for (result, outcome) in results.iter_mut().filter(|result| result.is_ok()).zip(outcomes) {
-            *result = outcome.map(drop).map_err(Failure::from);
+            *result = outcome.map(drop).map_err(|error| match error {
+                // A file has changed while it was encrypted again.
+                ClientError::Refused(reason) => Code::OperationAborted.with(reason),
+                error => error.into(),
+            });
         }
         results
     }
@@ -83,7 +91,11 @@ impl CallerFiles {
             .flatten()
             .filter(|deletion| deletion.conditions.limits_writes());
         let ids: Vec<&str> = conditional.map(|deletion| deletion.id.as_str()).collect();
-        let mut records = self.find_all(&ids).await?.into_iter();
+        let records = self.find_all(&ids).await?;
+        let keys = self
+            .keys_of(&ids_and_hashes(records.iter().flatten().flatten()))
+            .await?;
+        let mut records = records.into_iter();
         let change = |deletion: Result<Deletion>| {
             let Deletion {
                 id,
@@ -92,7 +104,7 @@ impl CallerFiles {
             } = deletion?;
             let replaces = if conditions.limits_writes() {
                 let record = records.next().transpose()?.flatten();
-                Some(self.hash_to_delete(&id, record, &conditions)?)
+                Some(Self::hash_to_delete(&id, record, &conditions, &keys)?)
             } else {
                 None
             };
@@ -108,16 +120,15 @@ impl CallerFiles {
 
     /// Checks the conditions of a deletion. Returns the hash that the coordinator checks again when it takes effect.
     fn hash_to_delete(
-        &self,
         id: &str,
         record: Option<FileRecord>,
         conditions: &Conditions,
+        keys: &FileKeys,
     ) -> Result<String> {
         let Some(record) = record else {
             return Code::NoSuchKey.fail(format!("there is no file {id}"));
         };
-        let stored = record.metadata.get(DIGESTS).map_or("", String::as_str);
-        let digests = self.digests(stored, &record.file_hash, record.file_size);
+        let digests = Digests::of_record(&record, keys.of(&record.file_hash));
         conditions.check_write(&digests.etag, record.written_at)?;
         if record.file_hash.is_empty() {
             return Code::NoSuchKey.fail(format!("there is no file {id} with a hash to compare"));

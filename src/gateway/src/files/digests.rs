@@ -6,10 +6,9 @@
 use crc_fast::CrcAlgorithm;
 use data_encoding::BASE64;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
-use zephyrfs_cipher::{EncryptionKey, key_id_of};
-use zephyrfs_proto::coordinator::FileSummary;
+use zephyrfs_cipher::EncryptionKey;
+use zephyrfs_proto::coordinator::{FileRecord, FileSummary};
 
-use super::CallerFiles;
 use crate::failure::{Code, Failure, Result};
 
 /// Name in the metadata. Lists return this value too.
@@ -193,12 +192,17 @@ impl Digests {
         format!("\"{}\"", self.etag)
     }
 
-    /// Returns the value to store. An encrypted file needs its key: plain digests would confirm a guess of its content.
-    pub(crate) fn encode(&self, key: Option<&EncryptionKey>) -> Result<String> {
+    pub(crate) fn to_text(&self) -> String {
         let mut text = format!("{} {}", self.size, self.etag);
         if let Some(checksum) = &self.checksum {
             text.push_str(&format!(" {} {}", checksum.algorithm.name(), checksum.value));
         }
+        text
+    }
+
+    /// Returns the value to store. An encrypted file needs its key: plain digests would confirm a guess of its content.
+    pub(crate) fn encode(&self, key: Option<&EncryptionKey>) -> Result<String> {
+        let text = self.to_text();
         let Some(key) = key else {
             return Ok(text);
         };
@@ -235,34 +239,30 @@ impl Digests {
 
     /// Returns digests for a file that no gateway has written. Its ETag changes whenever its hash does.
     fn derive(file_hash: &str, size: u64) -> Self {
-        let hash = blake3::hash(file_hash.as_bytes()).to_hex();
         Self {
             size,
-            // This is the form of a multipart upload's ETag, so S3 clients do not take it for an MD5 hash.
-            etag: format!("{}-1", &hash[..32]),
+            etag: zephyrfs_client::proxy::derived_etag(file_hash),
             checksum: None,
         }
     }
-}
 
-impl CallerFiles {
-    pub(crate) fn digests_of(&self, file: &FileSummary) -> Digests {
-        self.digests(&file.digests, &file.file_hash, file.file_size)
+    /// Returns the digests that are stored with a file, or derived ones if those are missing or invalid. `key` is the file's.
+    pub(crate) fn of_summary(file: &FileSummary, key: Option<&EncryptionKey>) -> Self {
+        Self::of_stored(&file.digests, &file.file_hash, file.file_size, key)
     }
 
-    /// Returns the digests that are stored with a file, or derived ones if those are missing or invalid.
-    pub(super) fn digests(&self, stored: &str, file_hash: &str, size: i64) -> Digests {
+    /// Like [`Self::of_summary`].
+    pub(super) fn of_record(file: &FileRecord, key: Option<&EncryptionKey>) -> Self {
+        let stored = file.metadata.get(DIGESTS).map_or("", String::as_str);
+        Self::of_stored(stored, &file.file_hash, file.file_size, key)
+    }
+
+    fn of_stored(stored: &str, file_hash: &str, size: i64, key: Option<&EncryptionKey>) -> Self {
         let size = size.unsigned_abs();
-        let key_id = key_id_of(file_hash);
-        let key = self
-            .gateway
-            .encryption
-            .iter()
-            .find(|key| Some(key.id()) == key_id);
-        match Digests::decode(stored, key) {
+        match Self::decode(stored, key) {
             // A joined file inherits the metadata of its first source. The size shows that those digests are not its own.
             Some(digests) if digests.size == size => digests,
-            _ => Digests::derive(file_hash, size),
+            _ => Self::derive(file_hash, size),
         }
     }
 }

@@ -7,6 +7,7 @@ mod description;
 mod digests;
 mod download;
 mod incoming;
+mod keys;
 pub(crate) mod multipart;
 mod object;
 mod public;
@@ -38,8 +39,9 @@ pub(crate) use description::{CONTENT_HEADERS, check_size, content_type_of, descr
 pub(crate) use digests::{Algorithm, Checksum, DIGESTS, Digests};
 pub(crate) use download::last_modified;
 pub(crate) use incoming::{Expected, Incoming, stream_of};
+pub(crate) use keys::ids_and_hashes;
 pub(crate) use object::{LargeFiles, Object, Revision};
-pub(crate) use upload::{WriteTarget, attributes_at};
+pub(crate) use upload::{StoredBody, WriteTarget, attributes_at};
 
 /// Content in transit. It is complete only if it ends without an error.
 pub(crate) type ByteStream = BoxStream<'static, Result<Bytes>>;
@@ -161,7 +163,9 @@ impl CallerFiles {
             }
             return Ok(Condition::Absent);
         };
-        conditions.check_write(&self.digests_of(&file).etag, file.written_at)?;
+        let keys = self.keys_of(&[(id, file.file_hash.as_str())]).await?;
+        let digests = Digests::of_summary(&file, keys.of(&file.file_hash));
+        conditions.check_write(&digests.etag, file.written_at)?;
         Ok(Condition::Hash(file.file_hash))
     }
 }

@@ -8,13 +8,14 @@ use data_encoding::HEXLOWER;
 use fast_md5::Md5;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
+use zephyrfs_client::Cause;
 use zephyrfs_client::proxy::{Ending, Product, renewal_interval};
 use zephyrfs_proto::coordinator::{
     AbortUploadRequest, ComposeFileRequest, FileAttributes, FileSource, FileSummary,
 };
 use zephyrfs_runtime::panics::isolate;
 
-use super::upload::in_own_task;
+use super::upload::{KeyChoice, in_own_task};
 use super::{CALLS, CallerFiles, DIGESTS, Digests, Incoming, Object, Revision, WriteTarget};
 use crate::failure::{Code, Failure, Result, found};
 
@@ -37,6 +38,18 @@ const MAX_SOURCES: usize = 32;
 
 pub(crate) fn no_upload() -> Failure {
     Code::NoSuchUpload.with("the upload is unknown; it may have been completed or aborted, or have expired")
+}
+
+/// An upload cannot change its key. Clients begin again after this code, but would repeat the same request after others.
+fn end_if_key_is_refused(failure: Failure) -> Failure {
+    match failure.cause {
+        Some(Cause::PlainRefused) => Code::NoSuchUpload
+            .with("the cluster has begun to encrypt since this upload began; begin it again"),
+        Some(Cause::StaleKey | Cause::OtherFolderKey) => {
+            Code::NoSuchUpload.with("the key of this upload no longer belongs to its folder; begin it again")
+        }
+        _ => failure,
+    }
 }
 
 fn is_session_id(text: &str) -> bool {
@@ -123,17 +136,20 @@ impl MultipartUpload {
         &self.session[SESSION.len()..]
     }
 
-    /// Stores the session, from which the file will get its type, its metadata and its attributes.
-    pub(crate) async fn begin(&self, ending: Ending, attributes: Option<FileAttributes>) -> Result<()> {
+    /// Stores the session, from which the file will get its type, its metadata, its attributes and its key. Returns true if it is encrypted.
+    pub(crate) async fn begin(&self, ending: Ending, attributes: Option<FileAttributes>) -> Result<bool> {
+        // The coordinator refuses no empty session as plain, so an outdated cache would be noticed only at the first part.
+        let key = self.files.current_key(&self.file_id).await?;
         let ending = Ending {
             product: Product::Part(self.session.clone()),
             ..ending
         };
         let target = WriteTarget {
             attributes,
+            key: KeyChoice::Fixed(key),
             ..WriteTarget::at_start(self.file_id.clone(), ending)
         };
-        self.files.store(target, Incoming::empty()).await.map(drop)
+        Ok(self.files.store(target, Incoming::empty()).await?.is_encrypted)
     }
 
     /// Stores a part, which replaces an earlier one with its number. `offset` is its likely position in the file.
@@ -144,19 +160,21 @@ impl MultipartUpload {
         offset: u64,
         content: Incoming,
     ) -> Result<Digests> {
-        self.renew(session).await?;
+        self.renew(session).await.map_err(end_if_key_is_refused)?;
         let ending = Ending {
             product: Product::Part(self.name_of(number)),
             ..Ending::default()
         };
         let target = WriteTarget {
             offset,
+            key: KeyChoice::Fixed(session.layout.key().cloned()),
             ..WriteTarget::at_start(self.file_id.clone(), ending)
         };
         let upload = self.clone();
         // A client that cancels closes its connection first. The part must not stay then.
         in_own_task(async move {
-            let digests = upload.files.store(target, content).await?.digests;
+            let stored = upload.files.store(target, content).await;
+            let digests = stored.map_err(end_if_key_is_refused)?.digests;
             // The upload may have ended meanwhile.
             if let Err(failure) = upload.open(&upload.session).await {
                 if failure.code == Code::NoSuchUpload {
@@ -176,18 +194,19 @@ impl MultipartUpload {
         aborted.ok_or_else(no_upload)
     }
 
-    /// Takes a part out of the result of [`Self::parts`]. Returns `None` if it is missing, or has another key than this gateway.
+    /// Takes a part out of the result of [`Self::parts`]. Returns `None` if it is missing, or has another key than the session.
     pub(crate) fn take_part(
         &self,
+        session: &Object,
         parts: &mut BTreeMap<String, FileSummary>,
         number: usize,
     ) -> Option<StoredPart> {
         let name = self.name_of(number);
         let file = parts.remove(&name)?;
-        let key = self.files.gateway.encryption.first();
+        let key = session.layout.key();
         (key_id_of(&file.file_hash) == key.map(EncryptionKey::id)).then(|| StoredPart {
             name,
-            digests: self.files.digests_of(&file),
+            digests: Digests::of_summary(&file, key),
             hash: file.file_hash,
         })
     }
@@ -195,11 +214,12 @@ impl MultipartUpload {
     /// Makes the file. One command creates it and ends the session. `ending` has its type, its metadata and the condition.
     pub(crate) async fn complete(
         &self,
+        session: &Object,
         parts: Vec<StoredPart>,
         digests: &Digests,
         ending: Ending,
     ) -> Result<()> {
-        let key = self.files.gateway.encryption.first();
+        let key = session.layout.key();
         let runs = parts
             .chunk_by(|one, next| one.digests.size == next.digests.size)
             .map(|run| format!("{}x{}", run.len(), run[0].digests.size));
@@ -223,7 +243,7 @@ impl MultipartUpload {
                 Some(key) => self.seal(&parts, key).await?,
                 None => String::new(),
             },
-            sources: self.sources(parts).await?,
+            sources: self.sources(parts).await.map_err(end_if_key_is_refused)?,
             remove_sources: true,
             // Each part was durable when it was acknowledged, and repair looks after it. The client cannot send it again now.
             copies: 1,
@@ -231,7 +251,7 @@ impl MultipartUpload {
             metadata,
             ..ComposeFileRequest::default()
         };
-        self.files.compose(&file).await
+        self.files.compose(&file).await.map_err(end_if_key_is_refused)
     }
 
     /// Returns the current file if this upload has made it. The response to a completion may have been lost.
@@ -267,12 +287,11 @@ impl MultipartUpload {
         found(opened)?.ok_or_else(no_upload)
     }
 
-    /// Opens the session for writing. A file whose parts have different keys could not be read.
+    /// Opens the session for writing. A gateway with an own key stores nothing under another key.
     pub(crate) async fn resume(&self) -> Result<Arc<Object>> {
         let session = self.open(&self.session).await?;
-        let has_same_key = key_id_of(&session.record.file_hash)
-            == self.files.gateway.encryption.first().map(EncryptionKey::id);
-        if has_same_key {
+        let own_key = self.files.gateway.own_key.as_ref();
+        if session.own_key().map(EncryptionKey::id) == own_key.map(EncryptionKey::id) {
             Ok(session)
         } else {
             Code::InvalidRequest

@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
-use zephyrfs_cipher::key_id_of;
 use zephyrfs_client::api::FileVersion;
 use zephyrfs_client::proxy::Layout;
-use zephyrfs_client::{ClientError, Moment};
+use zephyrfs_client::{ClientError, EncryptionKey, Moment};
 use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
 
-use super::{CallerFiles, DIGESTS, Digests};
+use super::{CallerFiles, Digests};
 use crate::failure::{Code, Result};
 
 /// A file with more chunks is large.
@@ -51,7 +50,16 @@ pub(crate) struct Object {
 
 impl Object {
     pub(crate) fn is_encrypted(&self) -> bool {
-        key_id_of(&self.record.file_hash).is_some()
+        self.layout.key().is_some()
+    }
+
+    /// Returns true if its key is the gateway's own. For policies, a file under a key of the cluster counts as plain.
+    pub(crate) fn has_own_key(&self) -> bool {
+        self.own_key().is_some()
+    }
+
+    pub(super) fn own_key(&self) -> Option<&EncryptionKey> {
+        self.layout.key().filter(|key| !key.is_of_cluster())
     }
 }
 
@@ -119,11 +127,11 @@ impl CallerFiles {
         let Some(record) = self.look_up(lookup).await?.file_info else {
             return Code::InternalError.fail("the coordinator sent no file");
         };
-        self.object_of(record)
+        self.object_of(record).await
     }
 
     /// Checks that a file can be read.
-    pub(crate) fn object_of(&self, mut record: FileRecord) -> Result<Arc<Object>> {
+    pub(crate) async fn object_of(&self, mut record: FileRecord) -> Result<Arc<Object>> {
         if record
             .attributes
             .as_ref()
@@ -133,14 +141,14 @@ impl CallerFiles {
         }
         let chunks = std::mem::take(&mut record.chunks);
         let memory = self.reserve_chunks(chunks.len())?;
-        let layout = self.caller.layout(FileRecord {
+        let with_chunks = FileRecord {
             chunks,
             ..record.clone()
-        })?;
-        let stored_digests = record.metadata.get(DIGESTS).map_or("", String::as_str);
+        };
+        let layout = self.layout_of(with_chunks).await?;
         Ok(Arc::new(Object {
+            digests: Digests::of_record(&record, layout.key()),
             layout: Arc::new(layout),
-            digests: self.digests(stored_digests, &record.file_hash, record.file_size),
             record,
             memory,
         }))

@@ -9,7 +9,7 @@ use zephyrfs_client::{EncryptionKey, Outcome};
 use zephyrfs_proto::coordinator::{FileAttributes, WriteRules};
 use zephyrfs_runtime::panics::isolate;
 
-use super::{CallerFiles, DIGESTS, Digests, Incoming};
+use super::{CallerFiles, Digests, Incoming};
 use crate::failure::{Code, Failure, Result};
 
 /// The file or part that a body becomes.
@@ -21,6 +21,14 @@ pub(crate) struct WriteTarget {
     /// The mode and the time, if the sender knows them.
     pub(crate) attributes: Option<FileAttributes>,
     pub(crate) rules: WriteRules,
+    pub(crate) key: KeyChoice,
+}
+
+pub(crate) enum KeyChoice {
+    /// The key with which the id is written now.
+    Current,
+    /// All parts of a file need the same key, or none.
+    Fixed(Option<EncryptionKey>),
 }
 
 impl WriteTarget {
@@ -32,6 +40,7 @@ impl WriteTarget {
             offset: 0,
             attributes: None,
             rules: WriteRules::default(),
+            key: KeyChoice::Current,
         }
     }
 }
@@ -55,6 +64,7 @@ pub(crate) fn attributes_at(id: &str, modified: i64) -> FileAttributes {
 pub(crate) struct StoredBody {
     pub(crate) digests: Digests,
     pub(crate) outcome: Outcome,
+    pub(crate) is_encrypted: bool,
 }
 
 /// A body as the source of a stream.
@@ -62,10 +72,8 @@ struct BodySource {
     incoming: Incoming,
     budget: Budget,
     max_size: u64,
-    /// It gets the digests, and is handed over with the last segment.
+    /// It gets the digests unless it has some, and is handed over with the last segment.
     ending: Ending,
-    /// Encrypts the digests, which would otherwise reveal the content.
-    key: Option<EncryptionKey>,
     /// Known once the body has ended and passed its checks.
     digests: Option<Digests>,
 }
@@ -100,8 +108,7 @@ impl StreamSource for BodySource {
             });
         };
         let mut ending = std::mem::take(&mut self.ending);
-        let encoded = digests.encode(self.key.as_ref())?;
-        ending.metadata.insert(DIGESTS.to_owned(), encoded);
+        ending.digests.get_or_insert_with(|| digests.to_text());
         self.digests = Some(digests);
         Ok(Segment {
             content,
@@ -159,6 +166,7 @@ impl CallerFiles {
             offset,
             attributes,
             rules,
+            key,
         } = target;
         let budget = &self.gateway.budgets.content;
         let declared_size = incoming.expected.size;
@@ -170,7 +178,10 @@ impl CallerFiles {
             rules,
             condition: ending.condition.clone(),
         };
-        let writer = self.caller.writer(target, budget)?;
+        let mut writer = self.caller.writer(target, budget)?;
+        if let KeyChoice::Fixed(key) = key {
+            writer = writer.with_key(key);
+        }
 
         // A body that has arrived is checked by the request that begins its upload.
         if !incoming.arrives_at_once(budget).await {
@@ -183,7 +194,6 @@ impl CallerFiles {
             budget: budget.clone(),
             max_size: max_size(&writer),
             ending,
-            key: self.gateway.encryption.first().filter(|_| !is_folder).cloned(),
             digests: None,
         };
         let count = |bytes| self.gateway.metrics.received.inc_by(bytes);
@@ -196,6 +206,10 @@ impl CallerFiles {
         let Some(digests) = source.digests else {
             return Err(Failure::internal("the body was stored without its digests"));
         };
-        Ok(StoredBody { digests, outcome })
+        Ok(StoredBody {
+            digests,
+            outcome,
+            is_encrypted: writer.key().is_some(),
+        })
     }
 }

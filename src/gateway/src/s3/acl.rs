@@ -58,16 +58,16 @@ fn stays_public() -> Failure {
 
 impl Call {
     /// Returns true if everybody could read a file under the id of this request.
-    async fn is_public(&self, is_encrypted: bool) -> Result<bool> {
-        self.is_public_as(&self.id(), is_encrypted).await
+    async fn is_public(&self, has_own_key: bool) -> Result<bool> {
+        self.is_public_as(&self.id(), has_own_key).await
     }
 
-    async fn is_public_as(&self, id: &str, is_encrypted: bool) -> Result<bool> {
+    async fn is_public_as(&self, id: &str, has_own_key: bool) -> Result<bool> {
         let limits = self
             .files
             .look_up(self.files.api().upload_limits(Some(id)))
             .await?;
-        Ok(if is_encrypted {
+        Ok(if has_own_key {
             limits.is_public_if_encrypted
         } else {
             limits.is_public
@@ -81,9 +81,9 @@ impl Call {
 
     /// Refuses a copy that would make a private object public. The coordinator does so too, but does not see the copies whose
     /// content passes through the gateway.
-    pub(super) async fn check_exposure(&self, source: &Object, is_copy_encrypted: bool) -> Result<()> {
+    pub(super) async fn check_exposure(&self, source: &Object, copy_has_own_key: bool) -> Result<()> {
         let id = &source.record.file_id;
-        if self.is_public(is_copy_encrypted).await? && !self.is_public_as(id, source.is_encrypted()).await? {
+        if self.is_public(copy_has_own_key).await? && !self.is_public_as(id, source.has_own_key()).await? {
             return Code::AccessDenied.fail(format!(
                 "{id} is private, but its copy would be public; if that is intended, send `x-amz-acl: public-read`, \
                  as `aws s3 cp --acl public-read` does"
@@ -133,13 +133,13 @@ impl Call {
     }
 
     /// Checks that the policy gives what an ACL asks for.
-    async fn check_publicity(&self, wants_public: bool, is_encrypted: bool) -> Result<()> {
+    async fn check_publicity(&self, wants_public: bool, has_own_key: bool) -> Result<()> {
         if self.key.is_empty() && !wants_public {
             return self.require_private_bucket().await;
         }
-        match (wants_public, self.is_public(is_encrypted).await?) {
+        match (wants_public, self.is_public(has_own_key).await?) {
             (true, false) => {
-                let value = if is_encrypted { "including-encrypted" } else { "on" };
+                let value = if has_own_key { "including-encrypted" } else { "on" };
                 Code::AccessDenied.fail(format!(
                     "public-read needs a public folder; an operator makes one with \
                      `coordinator policy set FOLDER/ --public {value}`"
@@ -165,9 +165,9 @@ impl Call {
     }
 
     /// Checks the header `x-amz-acl` of a request that creates an object or a bucket.
-    pub(super) async fn check_canned_acl(&self, is_encrypted: bool) -> Result<()> {
+    pub(super) async fn check_canned_acl(&self, has_own_key: bool) -> Result<()> {
         match self.canned_acl()? {
-            Some(wants_public) => self.check_publicity(wants_public, is_encrypted).await,
+            Some(wants_public) => self.check_publicity(wants_public, has_own_key).await,
             None => Ok(()),
         }
     }
@@ -176,24 +176,25 @@ impl Call {
     /// `private` by default.
     pub(super) async fn check_repeated_acl(&self) -> Result<()> {
         if self.wants_public()? {
-            self.check_publicity(true, self.files.gateway.encrypts()).await?;
+            self.check_publicity(true, self.files.gateway.has_own_key())
+                .await?;
         }
         Ok(())
     }
 
-    /// Checks that the bucket or the object exists. Returns true if the object, or a new one in the bucket, is encrypted.
-    async fn is_target_encrypted(&self) -> Result<bool> {
+    /// Checks that the bucket or the object exists. Returns true if the object, or a new one in the bucket, has the gateway's own key.
+    async fn target_has_own_key(&self) -> Result<bool> {
         if self.key.is_empty() {
             self.require_bucket(&self.bucket).await?;
-            return Ok(self.files.gateway.encrypts());
+            return Ok(self.files.gateway.has_own_key());
         }
-        Ok(self.open(&self.bucket, &self.key).await?.is_encrypted())
+        Ok(self.open(&self.bucket, &self.key).await?.has_own_key())
     }
 
     pub(super) async fn get_acl(&self) -> Result<Response> {
-        let is_encrypted = self.is_target_encrypted().await?;
+        let has_own_key = self.target_has_own_key().await?;
         let mut grants = Xml::default().grant("CanonicalUser", Xml::user(), "FULL_CONTROL");
-        if !self.key.is_empty() && self.is_public(is_encrypted).await? {
+        if !self.key.is_empty() && self.is_public(has_own_key).await? {
             grants = grants.grant("Group", Xml::default().text("URI", EVERYBODY), "READ");
         }
         let policy = Xml::default().owner("Owner").group("AccessControlList", grants);
@@ -201,7 +202,7 @@ impl Call {
     }
 
     pub(super) async fn put_acl(&self, body: Body) -> Result<Response> {
-        let is_encrypted = self.is_target_encrypted().await?;
+        let has_own_key = self.target_has_own_key().await?;
         let document: Option<AccessControlPolicy> = self.document(body, self.checksum()?).await?;
         let wants_public = match (document, self.header("x-amz-acl")) {
             (None, Some(_)) => self.wants_public()?,
@@ -215,7 +216,7 @@ impl Call {
             }
             _ => return Code::InvalidRequest.fail("send an ACL either in x-amz-acl or in the body"),
         };
-        self.check_publicity(wants_public, is_encrypted).await?;
+        self.check_publicity(wants_public, has_own_key).await?;
         Ok(().into_response())
     }
 }

@@ -124,7 +124,7 @@ impl Call {
                 );
             }
             // A policy outlives the bucket that had this name before.
-            self.check_canned_acl(self.files.gateway.encrypts()).await?;
+            self.check_canned_acl(self.files.gateway.has_own_key()).await?;
             self.create_entry().await?;
         }
         Ok([("location", self.request.uri.path())].into_response())

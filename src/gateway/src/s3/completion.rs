@@ -12,6 +12,7 @@ use serde::Deserialize;
 use zephyrfs_client::proxy::{Ending, MAX_BODY_FILE};
 
 use super::call::Call;
+use super::encryption::with_encryption;
 use super::multipart::{CHECKSUM, CHECKSUM_TYPE, WANTS_PUBLIC, algorithm_of};
 use crate::failure::{Code, Result};
 use crate::files::multipart::{MAX_PARTS, MultipartUpload, PART_SIZES, StoredPart, joined_etag};
@@ -123,7 +124,7 @@ impl Call {
             return Code::InvalidPartOrder.fail("the parts must have ascending numbers");
         }
         let etag = joined_etag(named.iter().map(NamedPart::etag));
-        let digests = match self.complete(&upload, &named, etag.clone()).await {
+        let (digests, is_encrypted) = match self.complete(&upload, &named, etag.clone()).await {
             // An earlier attempt may have succeeded, and its response was lost.
             Err(failure)
                 if matches!(
@@ -136,7 +137,7 @@ impl Call {
                     .await?
                     .filter(|file| file.digests.etag == etag)
                 {
-                    Some(file) => file.digests.clone(),
+                    Some(file) => (file.digests.clone(), file.is_encrypted()),
                     // An abort explains all of these failures.
                     None => return upload.open(&upload.session).await.and(Err(failure)),
                 }
@@ -144,18 +145,24 @@ impl Call {
             completed => completed?,
         };
         upload.clean_up_later();
-        self.answer(
-            "CompleteMultipartUploadResult",
-            self.names()
-                .text("Location", self.request.uri.path())
-                .digests(&digests),
-        )
-        .await
+        let result = self
+            .names()
+            .text("Location", self.request.uri.path())
+            .digests(&digests);
+        let response = self.answer("CompleteMultipartUploadResult", result).await?;
+        Ok(with_encryption(response, is_encrypted))
     }
 
-    async fn complete(&self, upload: &MultipartUpload, named: &[NamedPart], etag: String) -> Result<Digests> {
+    /// Returns the digests of the file, and true if it is encrypted.
+    async fn complete(
+        &self,
+        upload: &MultipartUpload,
+        named: &[NamedPart],
+        etag: String,
+    ) -> Result<(Digests, bool)> {
         let session = upload.resume().await?;
-        let parts = upload.select(named).await?;
+        self.check_session_encryption(&session)?;
+        let parts = upload.select(&session, named).await?;
         let digests = self.digests_of(&session, &parts, etag)?;
         let mut metadata = session.record.metadata.clone();
         metadata.retain(|name, _| ![CHECKSUM, CHECKSUM_TYPE, WANTS_PUBLIC].contains(&name.as_str()));
@@ -165,7 +172,8 @@ impl Call {
             metadata,
             ..Ending::default()
         };
-        upload.complete(parts, &digests, ending).await.map(|()| digests)
+        upload.complete(&session, parts, &digests, ending).await?;
+        Ok((digests, session.is_encrypted()))
     }
 
     /// Returns the digests of the whole file, if they match the request.
@@ -206,11 +214,11 @@ impl Call {
 }
 
 impl MultipartUpload {
-    async fn select(&self, named: &[NamedPart]) -> Result<Vec<StoredPart>> {
+    async fn select(&self, session: &Object, named: &[NamedPart]) -> Result<Vec<StoredPart>> {
         let mut stored = self.parts().await?;
         let mut parts = Vec::<StoredPart>::new();
         for named in named {
-            let part = self.take_part(&mut stored, named.number);
+            let part = self.take_part(session, &mut stored, named.number);
             let part = part.filter(|part| named.matches(&part.digests));
             parts.push(part.ok_or_else(|| {
                 Code::InvalidPart.with(format!(

@@ -1,23 +1,23 @@
-//! Copies objects. Usually the copy shares the chunks of its source.
+//! Copies objects. The copy shares the chunks of its source, unless it needs another key or checksum.
 
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use axum::response::Response;
+use zephyrfs_client::Cause;
 use zephyrfs_client::proxy::Ending;
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
 
 use super::address::split;
 use super::call::Call;
-use super::features::ENCRYPTION;
+use super::encryption::{ENCRYPTION, with_encryption};
 use super::tags::Tags;
-use super::with_encryption;
 use super::xml::Xml;
 use crate::failure::{Code, Result};
 use crate::files::multipart::{ORIGIN, PART_SIZES};
 use crate::files::{
-    Algorithm, Conditions, DIGESTS, Expected, Incoming, Object, WriteTarget, check_size, describe,
+    Algorithm, Conditions, DIGESTS, Digests, Expected, Incoming, Object, WriteTarget, check_size, describe,
 };
 
 pub(super) const COPY_SOURCE: &str = "x-amz-copy-source";
@@ -110,48 +110,77 @@ impl Call {
             return Code::InvalidRequest.fail("a copy to the same key must replace the metadata");
         }
 
+        self.check_encryption().await?;
         let condition = self.check_write().await?;
-        let algorithm = wanted.or(kept);
-        // Only the content itself yields another checksum, or an encrypted copy.
-        let needs_content = algorithm != kept || wants_encryption && !source.is_encrypted();
-        let is_encrypted = if needs_content {
-            self.files.gateway.encrypts()
+        let has_own_key = self.files.gateway.has_own_key();
+        let is_encrypted_as_new = if has_own_key {
+            source.has_own_key()
         } else {
             source.is_encrypted()
         };
-        self.check_canned_acl(is_encrypted).await?;
-        let wants_public = self.wants_public()?;
-        if !wants_public {
-            self.check_exposure(&source, is_encrypted).await?;
-        }
-        let digests = if needs_content {
-            let ending = Ending {
-                condition,
-                ..described.unwrap_or_else(|| chosen_values(&source))
-            };
-            let content = self.content_of(&source, 0..source.digests.size, algorithm);
-            let stored = self
-                .files
-                .store(WriteTarget::at_start(self.id(), ending), content)
-                .await?;
-            stored.digests
-        } else {
+        // Only the content itself yields another checksum, or an encrypted copy.
+        let has_same_checksum = wanted.is_none() || wanted == kept;
+        if has_same_checksum && (is_encrypted_as_new || !wants_encryption) {
+            self.check_copy_access(&source, source.has_own_key()).await?;
             let copy = ComposeFileRequest {
                 file_id: self.id(),
-                replaces: condition.into_field(),
-                allow_weaker_policy: wants_public,
-                ..composition(&source, described)
+                replaces: condition.clone().into_field(),
+                allow_weaker_policy: self.wants_public()?,
+                ..composition(&source, described.clone())
             };
-            self.files.compose(&copy).await?;
-            source.digests.clone()
+            match self.files.compose(&copy).await {
+                Ok(()) => return self.confirm_copy(&source.digests, source.is_encrypted()).await,
+                // The readers of this bucket must not need the key of another one.
+                Err(failure) if failure.cause == Some(Cause::OtherFolderKey) => {}
+                Err(failure) => return Err(failure),
+            }
+        }
+
+        self.check_copy_access(&source, has_own_key).await?;
+        let mut ending = Ending {
+            condition,
+            replaces_attributes: source.record.attributes.is_some(),
+            ..described.unwrap_or_else(|| chosen_values(&source))
         };
+        // The ETag of an object that was uploaded in parts cannot be computed from its content alone.
+        let part_sizes = source
+            .record
+            .metadata
+            .get(PART_SIZES)
+            .filter(|_| has_same_checksum);
+        if let Some(sizes) = part_sizes {
+            ending.metadata.insert(PART_SIZES.to_owned(), sizes.clone());
+            ending.digests = Some(source.digests.to_text());
+        }
+        let target = WriteTarget {
+            attributes: source.record.attributes.clone(),
+            ..WriteTarget::at_start(self.id(), ending)
+        };
+        let content = self.content_of(&source, 0..source.digests.size, wanted.or(kept));
+        let stored = self.files.store(target, content).await?;
+        let digests = if part_sizes.is_some() {
+            &source.digests
+        } else {
+            &stored.digests
+        };
+        self.confirm_copy(digests, stored.is_encrypted).await
+    }
+
+    /// Checks that a copy is public exactly if the request means it to be.
+    async fn check_copy_access(&self, source: &Object, copy_has_own_key: bool) -> Result<()> {
+        self.check_canned_acl(copy_has_own_key).await?;
+        if self.wants_public()? {
+            return Ok(());
+        }
+        self.check_exposure(source, copy_has_own_key).await
+    }
+
+    async fn confirm_copy(&self, digests: &Digests, is_encrypted: bool) -> Result<Response> {
         let result = Xml::default()
-            .digests(&digests)
+            .digests(digests)
             .time("LastModified", chrono::Utc::now().timestamp());
-        Ok(with_encryption(
-            self.answer("CopyObjectResult", result).await?,
-            is_encrypted,
-        ))
+        let response = self.answer("CopyObjectResult", result).await?;
+        Ok(with_encryption(response, is_encrypted))
     }
 }
 

@@ -7,12 +7,10 @@
 use axum::http::Method;
 
 use super::call::Call;
+use super::encryption::{AES256, ENCRYPTION};
 use super::old_signature::is_part_of_link;
 use crate::failure::{Code, Result};
 use crate::files::Algorithm;
-
-pub(super) const ENCRYPTION: &str = "x-amz-server-side-encryption";
-pub(super) const AES256: &str = "AES256";
 
 /// Parameters that select an operation, whether or not the gateway has it.
 pub(super) const RESOURCES: &[&str] = &[
@@ -98,7 +96,7 @@ pub(super) fn resource_of(call: &Call) -> Result<&str> {
         return Code::InvalidArgument.fail(format!("only writes take the header {ENCRYPTION}"));
     }
     for (name, value) in &call.request.headers {
-        check_header(name.as_str(), value.as_bytes(), call.files.gateway.encrypts())?;
+        check_header(name.as_str(), value.as_bytes())?;
     }
     let mut resource = "";
     for (name, value) in &call.query {
@@ -116,7 +114,7 @@ pub(super) fn resource_of(call: &Call) -> Result<&str> {
 }
 
 /// Checks a header, or a field of a form. Some pass only with the values that describe what the gateway does anyway.
-pub(super) fn check_header(header: &str, value: &[u8], encrypts: bool) -> Result<()> {
+pub(super) fn check_header(header: &str, value: &[u8]) -> Result<()> {
     let Some(name) = header.strip_prefix("x-amz-") else {
         return Ok(());
     };
@@ -126,10 +124,6 @@ pub(super) fn check_header(header: &str, value: &[u8], encrypts: bool) -> Result
             .any(|text| value.eq_ignore_ascii_case(text.as_bytes()))
     };
     let is_supported = match name {
-        "server-side-encryption" if !encrypts && value == AES256.as_bytes() => {
-            return Code::NotImplemented
-                .fail("this gateway does not encrypt; start it with --encryption-key");
-        }
         "server-side-encryption" => value == AES256.as_bytes(),
         "server-side-encryption-bucket-key-enabled" | "bucket-object-lock-enabled" => is_one_of(&["false"]),
         "acl" => is_one_of(&["", "private", "public-read", "bucket-owner-full-control"]),

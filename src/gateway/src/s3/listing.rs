@@ -12,6 +12,7 @@ use zephyrfs_proto::coordinator::FileSummary;
 use super::call::{Call, id_of, key_of};
 use super::xml::Xml;
 use crate::failure::{Code, Result};
+use crate::files::Digests;
 use crate::files::PATH;
 
 pub(super) const MAX_PAGE: usize = 1_000;
@@ -171,11 +172,15 @@ impl Call {
             xml.text("Marker", self.encoded(marker))
                 .optional("NextMarker", last.as_deref().map(key))
         };
+        let files = entries.iter().filter_map(|entry| entry.file.as_ref());
+        let hashes: Vec<_> = files.map(|file| (&*file.file_id, &*file.file_hash)).collect();
+        let keys = self.files.keys_of(&hashes).await?;
         let object = |file: &FileSummary| {
+            let digests = Digests::of_summary(file, keys.of(&file.file_hash));
             let xml = Xml::default()
                 .text("Key", key(&file.file_id))
                 .time("LastModified", file.written_at)
-                .text("ETag", self.files.digests_of(file).quoted())
+                .text("ETag", digests.quoted())
                 .text("Size", file.file_size)
                 .text("StorageClass", "STANDARD");
             let xml = if has_versions {

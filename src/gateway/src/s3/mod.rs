@@ -9,6 +9,7 @@ mod chunked;
 mod completion;
 mod copy;
 mod cors;
+mod encryption;
 mod features;
 mod form;
 mod lifecycle;
@@ -28,8 +29,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::State;
+use axum::http::Method;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method};
 use axum::response::{IntoResponse as _, Response};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -157,18 +158,13 @@ fn bucket_operation<'c>(call: &'c Call, resource: &'c str, body: Body) -> Result
 }
 
 fn object_operation<'c>(call: &'c Call, resource: &str, body: Body) -> Result<Operation<'c>> {
-    let encrypts = call.files.gateway.encrypts();
-    let storing = |operation: Operation<'c>| {
-        let announce = move |response| with_encryption(response, encrypts);
-        operation.map(move |answer| answer.map(announce)).boxed()
-    };
     Ok(match (call.request.method.as_str(), resource) {
         ("GET" | "HEAD", "") => call.get_object().boxed(),
         ("PUT", "") if call.parameter("partNumber").is_some() => {
             return Code::InvalidArgument.fail("a part needs an uploadId");
         }
         ("PUT", "") if call.header(copy::COPY_SOURCE).is_some() => call.copy_object().boxed(),
-        ("PUT", "") => storing(call.put_object(body).boxed()),
+        ("PUT", "") => call.put_object(body).boxed(),
         ("DELETE", "") => call.delete_object().boxed(),
         ("GET", "acl") => call.get_acl().boxed(),
         ("PUT", "acl") => call.put_acl(body).boxed(),
@@ -177,20 +173,11 @@ fn object_operation<'c>(call: &'c Call, resource: &str, body: Body) -> Result<Op
         ("GET", "tagging") => call.get_tags().boxed(),
         ("PUT", "tagging") => call.put_tags(body).boxed(),
         ("DELETE", "tagging") => call.delete_tags().boxed(),
-        ("POST", "uploads") => storing(call.create_upload().boxed()),
-        ("PUT", "uploadId") => storing(call.put_part(body).boxed()),
+        ("POST", "uploads") => call.create_upload().boxed(),
+        ("PUT", "uploadId") => call.put_part(body).boxed(),
         ("GET", "uploadId") => call.list_parts().boxed(),
-        ("POST", "uploadId") => storing(call.complete_upload(body).boxed()),
+        ("POST", "uploadId") => call.complete_upload(body).boxed(),
         ("DELETE", "uploadId") => call.abort_upload().boxed(),
         _ => return Err(call.unsupported(resource)),
     })
-}
-
-/// Says in a response that its object is stored encrypted, if it is.
-fn with_encryption(mut response: Response, is_encrypted: bool) -> Response {
-    if is_encrypted {
-        let algorithm = HeaderValue::from_static(features::AES256);
-        response.headers_mut().insert(features::ENCRYPTION, algorithm);
-    }
-    response
 }

@@ -8,11 +8,12 @@ use zephyrfs_proto::coordinator::UploadSummary;
 
 use super::call::{Call, id_of, key_of};
 use super::copy::COPY_SOURCE;
+use super::encryption::with_encryption;
 use super::objects::headers_of;
 use super::xml::Xml;
 use crate::failure::{Code, Result};
 use crate::files::multipart::{MAX_PARTS, MultipartUpload, PART, session_id};
-use crate::files::{Algorithm, Incoming, Object, ranges, set};
+use crate::files::{Algorithm, Digests, Incoming, Object, ranges, set};
 
 /// Names in the metadata of a session.
 pub(super) const CHECKSUM: &str = "s3.checksum";
@@ -75,16 +76,17 @@ impl Call {
             }
         }
         self.require_bucket(&self.bucket).await?;
-        self.check_canned_acl(self.files.gateway.encrypts()).await?;
+        self.check_encryption().await?;
+        self.check_canned_acl(self.files.gateway.has_own_key()).await?;
         if self.wants_public()? {
             ending.metadata.insert(WANTS_PUBLIC.to_owned(), "true".to_owned());
         }
         self.files.check_target(&self.id(), self.files.rules("")).await?;
         let upload = MultipartUpload::new(self.files.clone(), self.id());
-        upload.begin(ending, None).await?;
+        let is_encrypted = upload.begin(ending, None).await?;
         let xml = self.names().text("UploadId", upload.id());
         let response = self.answer("InitiateMultipartUploadResult", xml).await?;
-        Ok((headers, response).into_response())
+        Ok(with_encryption((headers, response).into_response(), is_encrypted))
     }
 
     pub(super) async fn put_part(&self, body: Body) -> Result<Response> {
@@ -95,6 +97,7 @@ impl Call {
         let upload = self.upload()?;
         let is_copy = self.header(COPY_SOURCE).is_some();
         let session = upload.resume().await?;
+        self.check_session_encryption(&session)?;
         let algorithm = algorithm_of(&session)?;
         let (size, content) = if is_copy {
             self.copied_part(&session, algorithm).await?
@@ -111,25 +114,22 @@ impl Call {
         }
         let offset = size * (number as u64 - 1);
         let digests = upload.store_part(&session, number, offset, content).await?;
-        if is_copy {
-            return self
-                .answer(
-                    "CopyPartResult",
-                    Xml::default()
-                        .digests(&digests)
-                        .time("LastModified", chrono::Utc::now().timestamp()),
-                )
-                .await;
-        }
-        Ok(headers_of(&digests)?.into_response())
+        let response = if is_copy {
+            let result = Xml::default()
+                .digests(&digests)
+                .time("LastModified", chrono::Utc::now().timestamp());
+            self.answer("CopyPartResult", result).await?
+        } else {
+            headers_of(&digests)?.into_response()
+        };
+        Ok(with_encryption(response, session.is_encrypted()))
     }
 
     /// The content passes through the gateway, because the part needs its MD5 hash.
     async fn copied_part(&self, session: &Object, algorithm: Option<Algorithm>) -> Result<(u64, Incoming)> {
         let source = self.source().await?;
         if !session.record.metadata.contains_key(WANTS_PUBLIC) {
-            self.check_exposure(&source, self.files.gateway.encrypts())
-                .await?;
+            self.check_exposure(&source, session.has_own_key()).await?;
         }
         let range = ranges::to_copy(&self.request.headers, source.digests.size)?;
         Ok((
@@ -147,7 +147,7 @@ impl Call {
         let upload = self.upload()?;
         let after = self.number("part-number-marker")?.unwrap_or(0);
         let limit = self.page_size("max-parts")?;
-        upload.open(&upload.session).await?;
+        let session = upload.open(&upload.session).await?;
         let numbered = upload
             .parts()
             .await?
@@ -164,7 +164,7 @@ impl Call {
         let describe = |(number, part)| {
             Xml::default()
                 .text("PartNumber", number)
-                .digests(&self.files.digests_of(&part))
+                .digests(&Digests::of_summary(&part, session.layout.key()))
                 .text("Size", part.file_size)
                 .time("LastModified", part.written_at)
         };

@@ -15,14 +15,14 @@ use zephyrfs_proto::coordinator::WriteRules;
 use super::buckets::no_bucket;
 use super::call::{Call, id_of};
 use super::completion::part_of;
+use super::encryption::with_encryption;
 use super::listing::MAX_PAGE;
 use super::tags::Tags;
-use super::with_encryption;
 use super::xml::Xml;
 use crate::failure::{Code, Result, found};
 use crate::files::{
-    self, CONTENT_HEADERS, Conditions, Digests, Incoming, Object, Revision, WriteTarget, check_size,
-    describe, set,
+    self, CONTENT_HEADERS, Conditions, Digests, Incoming, Object, Revision, StoredBody, WriteTarget,
+    check_size, describe, set,
 };
 
 #[derive(Deserialize)]
@@ -116,13 +116,15 @@ impl Call {
 
     pub(super) async fn put_object(&self, body: Body) -> Result<Response> {
         let content = self.content(body, self.checksum()?, None)?;
-        let digests = self.store_object(content).await?;
-        Ok(headers_of(&digests)?.into_response())
+        let stored = self.store_object(content).await?;
+        let response = headers_of(&stored.digests)?.into_response();
+        Ok(with_encryption(response, stored.is_encrypted))
     }
 
-    pub(super) async fn store_object(&self, content: Incoming) -> Result<Digests> {
+    pub(super) async fn store_object(&self, content: Incoming) -> Result<StoredBody> {
         let mut ending = self.describe()?;
-        self.check_canned_acl(self.files.gateway.encrypts()).await?;
+        self.check_encryption().await?;
+        self.check_canned_acl(self.files.gateway.has_own_key()).await?;
         let conditions = Conditions::of(&self.request.headers, "");
         let condition = self.files.put_condition(&self.id(), &conditions).await;
         ending.condition = self.blame_bucket(&self.bucket, condition).await?;
@@ -135,7 +137,7 @@ impl Call {
         };
         match self.files.store(target, content).await {
             Err(failure) if failure.code == Code::NoSuchBucket => Err(no_bucket(&self.bucket)),
-            stored => Ok(stored?.digests),
+            stored => stored,
         }
     }
 

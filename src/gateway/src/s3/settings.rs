@@ -5,7 +5,7 @@ use axum::response::{IntoResponse as _, Response};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileRecord, FileSource};
 
 use super::call::Call;
-use super::features::AES256;
+use super::encryption::AES256;
 use super::xml::Xml;
 use crate::failure::{Code, Result, found};
 
@@ -43,7 +43,6 @@ impl Call {
     /// Reads or deletes a setting of a bucket that cannot be changed.
     pub(super) async fn fixed_setting(&self, resource: &str) -> Result<Response> {
         let is_read = self.request.method == "GET";
-        let encrypts = self.files.gateway.encrypts();
         let empty = Xml::default();
         let document = match resource {
             "accelerate" => Some(("AccelerateConfiguration", empty)),
@@ -55,7 +54,7 @@ impl Call {
                 let is_public = !self.public_folders().await?.is_empty();
                 Some(("PolicyStatus", empty.text("IsPublic", is_public)))
             }
-            "encryption" if encrypts => {
+            "encryption" if self.files.encrypts(&self.id()).await? => {
                 let algorithm = Xml::default().text("SSEAlgorithm", AES256);
                 let rule = Xml::default().group("ApplyServerSideEncryptionByDefault", algorithm);
                 Some(("ServerSideEncryptionConfiguration", empty.group("Rule", rule)))

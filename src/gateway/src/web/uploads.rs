@@ -251,10 +251,14 @@ async fn begin(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) 
 async fn show(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
     let uploader = Uploader::of(&gateway, &request).await?;
     let upload = uploader.upload(&request)?;
-    let division = Division::of_session(&*upload.resume().await?)?;
+    let session = upload.resume().await?;
+    let division = Division::of_session(&session)?;
     let mut stored = upload.parts().await?;
     let crc_of = |number| {
-        let checksum = upload.take_part(&mut stored, number)?.digests.checksum?;
+        let checksum = upload
+            .take_part(&session, &mut stored, number)?
+            .digests
+            .checksum?;
         let bytes = BASE64.decode(checksum.value.as_bytes()).ok()?;
         Some(u32::from_be_bytes(bytes.try_into().ok()?))
     };
@@ -332,7 +336,7 @@ async fn complete(upload: &MultipartUpload, condition: Condition) -> Result<()> 
     let mut stored = upload.parts().await?;
     let part = |number| {
         let size = division.place_of(number).map(|(_, size)| size);
-        let part = upload.take_part(&mut stored, number);
+        let part = upload.take_part(&session, &mut stored, number);
         part.filter(|part| Some(part.digests.size) == size)
             .ok_or_else(|| Code::InvalidPart.with(format!("part {number} is missing")))
     };
@@ -351,7 +355,7 @@ async fn complete(upload: &MultipartUpload, condition: Condition) -> Result<()> 
         content_type: session.record.content_type.clone(),
         ..Ending::default()
     };
-    upload.complete(parts, &digests, ending).await
+    upload.complete(&session, parts, &digests, ending).await
 }
 
 async fn abort(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<StatusCode> {

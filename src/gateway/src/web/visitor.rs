@@ -52,7 +52,8 @@ pub(super) fn own_files(gateway: &Arc<Gateway>, request: &Parts) -> Result<Calle
 /// Stands for the content of a file, without revealing its hash.
 pub(super) fn content_tag(object: &Object) -> String {
     let record = &object.record;
-    let identity = format!("{} {} {}", record.file_id, record.created_at, record.file_hash);
+    let hash = zephyrfs_client::proxy::first_hash(record, object.layout.key());
+    let identity = format!("{} {} {hash}", record.file_id, record.created_at);
     blake3::hash(identity.as_bytes()).to_hex()[..16].to_owned()
 }
 

@@ -32,6 +32,7 @@ use super::rehearsal::Rehearsal;
 use super::sealed::{self, Header, Sealer};
 use super::writing::{AbandonOnDrop, WriteFailed, dump_into, in_thread, state_bytes, timeline_of};
 use crate::base::{Base, ServiceError, Settings};
+use crate::keys::Keys;
 use crate::placement::Placer;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,6 +59,7 @@ pub struct NodeBackupSettings {
 /// The backups that this replica has for storage nodes.
 pub struct NodeBackups {
     base: Arc<Base>,
+    keys: Arc<Keys>,
     placement: Arc<Placer>,
     settings: Option<NodeBackupSettings>,
     /// The chosen nodes, and whether each one is due.
@@ -99,11 +101,13 @@ pub(crate) struct RecoveredBackup {
 impl NodeBackups {
     pub(crate) fn new(
         base: &Arc<Base>,
+        keys: &Arc<Keys>,
         placement: &Arc<Placer>,
         settings: Option<NodeBackupSettings>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: Arc::clone(base),
+            keys: Arc::clone(keys),
             placement: Arc::clone(placement),
             settings,
             holders: RwLock::default(),
@@ -291,6 +295,7 @@ impl NodeBackups {
         let created_at = self.base.now();
         // This also waits for all acknowledged writes. A stale backup would displace a better one.
         self.base.read_cluster_state(Freshness::default()).await?;
+        let was_encrypting = self.keys.secure_for_recovery().await?;
         let data_settings = self.base.cluster_state.data_settings();
         let header = Header {
             cluster_id: self.base.engine.status().cluster_id,
@@ -303,7 +308,14 @@ impl NodeBackups {
         let engine = Arc::clone(&self.base.engine);
         let waiting = AbandonOnDrop::default();
         let abandoned = Arc::clone(&waiting.abandoned);
-        in_thread(async move || write(&*engine, &settings, &header, holders, &abandoned).await).await
+        let prepared =
+            in_thread(async move || write(&*engine, &settings, &header, holders, &abandoned).await).await?;
+        // The dump may have caught a master secret that only the key of another replica opens.
+        if !was_encrypting && self.keys.secure_for_recovery().await? {
+            let reason = "encryption began during the backup".to_owned();
+            return Err(ServiceError::Unavailable { reason });
+        }
+        Ok(prepared)
     }
 }
 

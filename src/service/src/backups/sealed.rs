@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use zephyrfs_cipher::{EncryptionKey, FRAME, TAG};
 use zephyrfs_core::Dumper;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Announcement, NamedRow, Policies, Row, TokenKind};
+use zephyrfs_core::row::{Announcement, KeyRecord, NamedRow, Policies, Row, TokenKind};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_proto::following::BackupLabel;
 
@@ -213,6 +213,7 @@ fn is_essential(row: &Row) -> bool {
     match row {
         Row::Named(_, NamedRow::Token(token)) => !matches!(token.kind, TokenKind::TicketKey),
         Row::Named(_, NamedRow::CertificateWarning(_)) => false,
+        Row::Named(_, NamedRow::Keys(row)) => !matches!(*row.record, KeyRecord::Note(_)),
         // The leader derives it from the size of the network.
         Row::Policy(prefix, _) => prefix != Policies::SHARED_BUDGET,
         row => matches!(row, Row::File(..) | Row::Named(..)),

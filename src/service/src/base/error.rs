@@ -154,6 +154,15 @@ pub enum ServiceError {
         /// Prefix of the folder.
         folder: String,
     },
+    /// The cluster encrypts, and a write has plain content.
+    #[error(
+        "this cluster encrypts its files, but {file} is plain, so nothing was stored; upgrade this client or gateway to release \
+         0.20 or later. To store plain files there, have an operator run `coordinator policy set FOLDER/ --encryption optional`"
+    )]
+    PlainRefused {
+        /// Id of the file.
+        file: String,
+    },
     /// The rules of a write refuse its id.
     #[error(transparent)]
     Name(NameRefusal),
@@ -325,6 +334,7 @@ impl ServiceError {
             | Self::NoReceipt { .. }
             | Self::NodesFull { .. }
             | Self::FolderEncrypted { .. }
+            | Self::PlainRefused { .. }
             | Self::Name(_)
             | Self::FileEncrypted { .. }
             | Self::OtherKey { .. }

@@ -59,6 +59,8 @@ section! {
     } derived {
         /// The cluster uses TLS or credentials.
         is_secure: bool = false,
+        /// Requests without a permission are denied.
+        is_enforced: bool = false,
         /// The cluster was recovered, and no operator has ended the hold on deletions.
         is_on_hold: bool = false,
         /// Interval of backups on storage nodes; `None` if they are off.

@@ -8,7 +8,7 @@ use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::directory::{Directory, host_of};
 use zephyrfs_core::engine::EngineStatus;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Announcement, NamedRow, NewRow};
+use zephyrfs_core::row::{Announcement, AnnouncementRow, NamedRow, NewRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_tls::Certificates;
 use zephyrfs_tls::succession::{MAX_CERTIFICATES, has_successor, key_id};
@@ -18,8 +18,6 @@ use crate::access::Admission;
 use crate::backups::RecoveredBackup;
 use crate::base::ServiceError;
 
-/// Start of the ids of announcements among the named rows.
-const PREFIX: &str = "replica-";
 /// The mark of a recovery and the announcements follow this id.
 const FIRST_ID: &str = "r";
 /// A newer announcement may come from a member that the leader does not list yet.
@@ -181,7 +179,7 @@ impl DirectoryKeeper {
             return Ok(());
         }
         let command = Command::ChangeNamedRow(ChangeNamedRow {
-            id: format!("{PREFIX}{name}"),
+            id: AnnouncementRow::id_of(&name),
             change: NamedChange::Create(NewRow::announcement(name, announcement)),
         });
         self.base.propose_internal(command).await.map(drop)
@@ -190,7 +188,7 @@ impl DirectoryKeeper {
     async fn forget_former_members(&self, notes: &Notes, status: &EngineStatus) -> Result<(), ServiceError> {
         for (name, written_at) in &notes.written_at {
             if !is_member(status, name) && self.base.now().since(*written_at) > MIN_LIFETIME {
-                self.base.delete_named_row(format!("{PREFIX}{name}")).await?;
+                self.base.delete_named_row(AnnouncementRow::id_of(name)).await?;
             }
         }
         Ok(())

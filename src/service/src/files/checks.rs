@@ -1,7 +1,7 @@
 //! The `checks` of a begin, which only name the first one that fails. Unlike [rules](super::rules), they have no exceptions.
 
 use zephyrfs_core::id::FileId;
-use zephyrfs_core::row::is_encrypted;
+use zephyrfs_core::row::has_own_key;
 use zephyrfs_proto::rest::UploadChecks;
 
 use super::names::{NameRules, folders_above};
@@ -47,7 +47,7 @@ impl Files {
             if *is_new {
                 return Ok(Some("is_new"));
             }
-            if is_encrypted(stored.file.hash.as_str()) {
+            if has_own_key(stored.file.hash.as_str()) {
                 return Ok(Some("spares_encrypted"));
             }
         }

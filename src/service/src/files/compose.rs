@@ -6,7 +6,7 @@ use zephyrfs_core::command::{ComposeFile, FolderRename, Source};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ContentHash, FileId, Stage};
-use zephyrfs_core::row::{Fingerprint, Metadata};
+use zephyrfs_core::row::{Fingerprint, Metadata, is_encrypted};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Response, View, protection};
 use zephyrfs_proto::coordinator as wire;
@@ -267,6 +267,7 @@ impl Files {
     /// Checks the limits of a file before the command loads the chunks of all sources.
     async fn bound(&self, command: &mut ComposeFile, context: &RequestContext) -> Result<(), ServiceError> {
         let deferred = command.deferred.as_ref().map(|begin| &begin.registration);
+        let lacks_seal = command.hash.is_none() && command.target.is_current();
         let (mut chunks, mut size) = (0, ByteSize::ZERO);
         for group in command.sources.chunks_mut(SOURCES_AT_ONCE) {
             let ids: Vec<_> = group.iter().map(|source| &source.file).collect();
@@ -277,6 +278,13 @@ impl Files {
                     Some(upload) => (upload.chunks.len() + upload.repeats.len(), upload.size),
                     None => {
                         let row = view.files.get(&source.file);
+                        // Only a holder of the key can seal the joined chunks, and readers need that seal.
+                        if lacks_seal && row.is_some_and(|row| is_encrypted(row.hash.as_str())) {
+                            return invalid(
+                                "file_hash",
+                                "is needed to join encrypted files; read them, and store their content as one file",
+                            );
+                        }
                         row.map_or((0, ByteSize::ZERO), |row| (row.chunks.len(), row.size))
                     }
                 };

@@ -1,11 +1,12 @@
 //! Refuses plain uploads into a folder whose files are all encrypted, because their writer has probably forgotten its key.
 //!
-//! A folder that already has plain content takes more, so that mixed folders keep working.
+//! A folder that already has plain content takes more, so that mixed folders keep working. Only own keys count here: a file
+//! with a key of the cluster is plain to this rule, because its writer has named no key.
 
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{FileId, Stage};
-use zephyrfs_core::row::{FileRow, is_encrypted};
+use zephyrfs_core::row::{FileRow, has_own_key};
 use zephyrfs_core::units::ByteSize;
 
 use super::Files;
@@ -30,7 +31,7 @@ enum Content {
 
 /// Folders, links and empty files have nothing to encrypt.
 fn has_plain_content(row: &FileRow) -> bool {
-    row.size > ByteSize::ZERO && !is_encrypted(row.hash.as_str())
+    row.size > ByteSize::ZERO && !has_own_key(row.hash.as_str())
 }
 
 impl Files {
@@ -40,7 +41,7 @@ impl Files {
         file: &ValidFile,
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
-        if file.size == ByteSize::ZERO || is_encrypted(file.hash.as_str()) {
+        if file.size == ByteSize::ZERO || has_own_key(file.hash.as_str()) {
             return Ok(());
         }
         // Plain folders are the usual case, and must not cost a round trip to the leader.
@@ -110,7 +111,7 @@ impl Files {
                 return Ok(Content::SomePlain);
             }
             let mut rows = page.items.iter();
-            let encrypted = rows.rfind(|(_, row)| is_encrypted(row.hash.as_str()));
+            let encrypted = rows.rfind(|(_, row)| has_own_key(row.hash.as_str()));
             if encrypted.is_some() {
                 content = Content::AllEncrypted;
             }

@@ -9,8 +9,10 @@ mod deferred;
 mod earlier_names;
 mod encrypted_folders;
 mod expiry;
+mod file_keys;
 mod folders;
 mod history;
+mod in_place;
 mod jobs;
 mod lookups;
 mod names;
@@ -35,6 +37,7 @@ use std::sync::Arc;
 
 use crate::access::Access;
 use crate::base::Base;
+use crate::keys::Keys;
 use crate::nodes::Nodes;
 use crate::placement::Placer;
 use batch::FileSlots;
@@ -55,6 +58,7 @@ pub use uploads::{BegunUpload, UploadLimits};
 pub struct Files {
     base: Arc<Base>,
     access: Arc<Access>,
+    keys: Arc<Keys>,
     placement: Arc<Placer>,
     nodes: Arc<Nodes>,
     file_slots: FileSlots,
@@ -66,12 +70,14 @@ impl Files {
     pub(crate) fn new(
         base: &Arc<Base>,
         access: &Arc<Access>,
+        keys: &Arc<Keys>,
         placement: &Arc<Placer>,
         nodes: &Arc<Nodes>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: Arc::clone(base),
             access: Arc::clone(access),
+            keys: Arc::clone(keys),
             placement: Arc::clone(placement),
             nodes: Arc::clone(nodes),
             turns: turns::Turns::default(),

@@ -12,7 +12,7 @@ use zephyrfs_core::command::{Author, ChunkPlan, PromoteFile, RegisterFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId, is_hash};
 use zephyrfs_core::placement::{PlanNodes, Purpose, lacks_room};
-use zephyrfs_core::row::{FileRow, Fingerprint};
+use zephyrfs_core::row::{FileRow, Fingerprint, cluster_key_of};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, Idempotency, NodeMap, Placement, ReadSet, Rejection, Response};
 use zephyrfs_tls::Permission;
@@ -155,6 +155,18 @@ impl Files {
         };
         let author = self.access.author_for(&[&file.id], is_same, &context).await?;
         self.access.check_place((&file.id, file.size), &context).await?;
+        // Nodes of the previous server have the content already, and no way to encrypt it.
+        if context.scope.node().is_none() || cluster_key_of(file.hash.as_str()).is_some() {
+            let size = file
+                .chunks
+                .iter()
+                .fold(file.size, |size, chunk| size.max(chunk.size));
+            Box::pin(
+                self.keys
+                    .check_write(&file.id, file.hash.as_str(), size, &context),
+            )
+            .await?;
+        }
         let idempotency = self.base.idempotency(&context, || fingerprint_of(&file))?;
         let placing = Placing {
             file: &file,

@@ -2,12 +2,12 @@
 //!
 //! They guard against slips and are no permissions, so they need not be atomic with the commit. Conditions and quotas are.
 
-use zephyrfs_cipher::key_id_of;
+use zephyrfs_cipher::own_key_id_of;
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::check_replaced;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ContentHash, FileId, Stage};
-use zephyrfs_core::row::{FileKind, is_encrypted};
+use zephyrfs_core::row::{FileKind, has_own_key};
 use zephyrfs_proto::coordinator::WriteRules;
 use zephyrfs_proto::rest::UploadChecks;
 
@@ -108,7 +108,7 @@ impl Files {
         if !prefix.is_empty() && may_see(&prefix, context) && !self.is_used(&prefix, context).await? {
             return Err(ServiceError::NoFolder { prefix });
         }
-        if rules.spares_encrypted && stored.is_some_and(|row| is_encrypted(row.hash.as_str())) {
+        if rules.spares_encrypted && stored.is_some_and(|row| has_own_key(row.hash.as_str())) {
             let file = file.to_string();
             return Err(ServiceError::FileEncrypted { file });
         }
@@ -174,7 +174,7 @@ impl Files {
         Err(ServiceError::OtherKey { reason })
     }
 
-    /// Returns the nearest folder that has files, and the first of those with the ids of their keys.
+    /// Returns the nearest folder that has files, and the first of those with the ids of their own keys.
     pub(super) async fn sample_keys<'f>(
         &self,
         innermost: &'f str,
@@ -195,7 +195,7 @@ impl Files {
                     .into_iter()
                     .filter(|(_, row)| *row.kind() == FileKind::Regular);
                 let sample = Vec::from_iter(
-                    files.map(|(id, row)| (id, key_id_of(row.hash.as_str()).map(str::to_owned))),
+                    files.map(|(id, row)| (id, own_key_id_of(row.hash.as_str()).map(str::to_owned))),
                 );
                 if !sample.is_empty() {
                     return Ok((folder, sample));

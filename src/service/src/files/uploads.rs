@@ -183,10 +183,19 @@ impl Files {
         let metadata = validate::metadata(take(&mut upload.content_type), take(&mut upload.metadata))?;
         let nonce = take(&mut upload.nonce);
         let allows_plain = upload.allow_unencrypted;
+        let is_in_place = upload.in_place;
+        if is_in_place {
+            super::in_place::check_operator(&context.scope)?;
+        }
         let (mut file, attributes) = validate::upload(&self.base.limits, upload)?;
         let author = self.access.author_for(&[&file.id], |_| false, context).await?;
         self.access.check_place((&file.id, file.size), context).await?;
-        if !allows_plain {
+        Box::pin(
+            self.keys
+                .check_write(&file.id, file.hash.as_str(), file.size, context),
+        )
+        .await?;
+        if !allows_plain && !is_in_place {
             Box::pin(self.check_forgotten_key(&file, context)).await?;
         }
         let upload_id = upload_id(
@@ -195,7 +204,11 @@ impl Files {
             (metadata.as_deref(), &nonce),
             context.scope.owner().as_ref(),
         );
-        file.id = file.id.staged(Stage::Upload, &upload_id);
+        file.id = if is_in_place {
+            file.id.in_place_upload(&upload_id)
+        } else {
+            file.id.staged(Stage::Upload, &upload_id)
+        };
         Ok(CheckedUpload {
             file,
             author,

@@ -48,6 +48,7 @@ impl Health {
             policy_copies: statistics.map_or(&no_policies, |statistics| &statistics.policy_copies),
             unknown_chunks: statistics.map_or(0, |statistics| statistics.waiting_deletions),
             history: statistics.map_or(&no_history, |statistics| &statistics.history),
+            plain: statistics.map(|statistics| statistics.plain).unwrap_or_default(),
             full_disks: &status.full_disks,
             backups: BackupFacts {
                 are_failing: statistics.is_some_and(|statistics| statistics.backups_are_failing),
@@ -60,6 +61,7 @@ impl Health {
                 held_chunks: statistics.map_or(0, |statistics| statistics.chunks_awaiting_backup),
             },
             directory: &known.directory.with_members(&status.members),
+            keys: &self.keys.facts(),
             later_nodes: &known.later_nodes,
             database_problem: status.database_problem.as_deref(),
             wide_prefixes: statistics.map_or(&[], |statistics| &statistics.wide_prefixes),

@@ -4,6 +4,7 @@ mod facts;
 mod files;
 mod history;
 mod neighbours;
+mod plain;
 mod summary;
 mod tickets;
 mod why;
@@ -16,6 +17,7 @@ use crate::copies::Copies;
 use crate::directory::DirectoryKeeper;
 use crate::drains::Drains;
 use crate::files::Files;
+use crate::keys::Keys;
 use crate::nodes::Nodes;
 use crate::placement::Placer;
 use crate::repair::Repairer;
@@ -24,6 +26,7 @@ use crate::watch::Watches;
 pub use files::FileHealth;
 pub use history::HistorySurvey;
 pub use neighbours::WidePrefixes;
+pub use plain::PlainSurvey;
 pub use summary::{DataSummary, RepairStatus};
 pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyCopy};
 
@@ -31,6 +34,7 @@ pub use why::{ChunkFacts, NodeFacts, TaskCount, Why, WhyCopy};
 pub struct Health {
     base: Arc<Base>,
     access: Arc<Access>,
+    keys: Arc<Keys>,
     watch: Arc<Watches>,
     placement: Arc<Placer>,
     copies: Arc<Copies>,
@@ -46,6 +50,7 @@ impl Health {
     pub(crate) fn new(
         base: &Arc<Base>,
         access: &Arc<Access>,
+        keys: &Arc<Keys>,
         watch: &Arc<Watches>,
         placement: &Arc<Placer>,
         copies: &Arc<Copies>,
@@ -58,6 +63,7 @@ impl Health {
         Arc::new(Self {
             base: Arc::clone(base),
             access: Arc::clone(access),
+            keys: Arc::clone(keys),
             watch: Arc::clone(watch),
             placement: Arc::clone(placement),
             copies: Arc::clone(copies),

@@ -7,7 +7,7 @@ use std::time::Instant;
 use zephyrfs_core::command::{PAGE, UpdateCluster, WriteOffNodes};
 use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::engine::{At, Freshness};
-use zephyrfs_core::health::HistoryFacts;
+use zephyrfs_core::health::{HistoryFacts, PlainFacts};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, TaskClass};
 use zephyrfs_core::units::ByteSize;
@@ -99,6 +99,10 @@ impl Repairer {
 
     pub(crate) fn report_history(&self, history: HistoryFacts) {
         self.findings.set_history(history);
+    }
+
+    pub(crate) fn report_plain(&self, plain: PlainFacts) {
+        self.findings.set_plain(plain);
     }
 
     /// Pauses, resumes or throttles repair. Returns a description of the result.

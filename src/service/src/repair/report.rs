@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use zephyrfs_core::health::HistoryFacts;
+use zephyrfs_core::health::{HistoryFacts, PlainFacts};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, ChunkCounts, TaskClass};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
@@ -52,6 +52,8 @@ pub struct RepairReport {
     pub wide_prefixes: Vec<String>,
     /// The room that versions take.
     pub history: HistoryFacts,
+    /// The plain content in a cluster that encrypts.
+    pub plain: PlainFacts,
 }
 
 /// Scheduled backups of a replica.
@@ -182,6 +184,10 @@ impl RepairState {
     /// Stores the room that versions take.
     pub(super) fn set_history(&self, history: HistoryFacts) {
         self.lock().report.history = history;
+    }
+
+    pub(super) fn set_plain(&self, plain: PlainFacts) {
+        self.lock().report.plain = plain;
     }
 
     /// Stores whether a policy asks for shards.
@@ -327,6 +333,8 @@ pub struct RepairStatistics {
     pub wide_prefixes: Vec<String>,
     /// The room that versions take.
     pub history: HistoryFacts,
+    /// The plain content in a cluster that encrypts.
+    pub plain: PlainFacts,
 }
 
 /// A pass that has not finished.
@@ -356,6 +364,7 @@ impl From<RepairReport> for RepairStatistics {
             policy_copies: report.policy_copies,
             wide_prefixes: report.wide_prefixes,
             history: report.history,
+            plain: report.plain,
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Nodes and gateways follow their cluster, and a lost cluster comes back from its nodes.
 
 mod changes;
+mod key_rights;
 mod life;
+mod master_secret;
 mod recovery;
 mod site;
 mod upgrade;

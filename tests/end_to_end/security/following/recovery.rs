@@ -259,11 +259,12 @@ async fn recovery_at_a_new_address_holds_deletions_and_readmits_a_later_node() {
     site.shell.ask("coordinator deletions keep").await;
     site.until_succeeds("coordinator file list --deleted >versions; ! grep '\"deleted\"' versions")
         .await;
-    let trimmed = blake3::hash(b"trimmed/a\n").to_hex();
+    let file = site.rest(7, true).get("/api/v1/files/trimmed%2Fa").await.body;
+    let trimmed = file["file_info"]["chunks"][0]["chunk_id"].as_str().unwrap();
     until("the surplus copy is trimmed", async || {
         (stores
             .iter()
-            .filter(|store| store.chunks().contains_key(trimmed.as_str()))
+            .filter(|store| store.chunks().contains_key(trimmed))
             .count()
             == 1)
             .then_some(())

@@ -6,7 +6,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::future::join_all;
 use serde_json::Value;
-use zephyrfs_tests::{ReservedPorts, TestNode, TestStore, until, until_ok};
+use zephyrfs_tests::{ReservedPorts, Rest, TestNode, TestStore, until, until_ok};
+use zephyrfs_tls::ClientFiles;
 
 use crate::security::shell::Shell;
 
@@ -39,6 +40,11 @@ impl Site {
 
     /// Creates a cluster, and starts its only replica on host 1.
     pub(super) async fn init(&mut self) {
+        self.init_folder().await;
+        self.start(&[1]).await;
+    }
+
+    pub(super) async fn init_folder(&self) {
         let engine = if self.database.is_some() { "--postgres" } else { "" };
         let program = self
             .program
@@ -51,7 +57,6 @@ impl Site {
                 self.addresses(&[1])
             ))
             .await;
-        self.start(&[1]).await;
     }
 
     pub(super) fn addresses(&self, hosts: &[u8]) -> String {
@@ -158,6 +163,17 @@ impl Site {
     pub(super) async fn join(&self, id: &str) -> TestStore {
         let invitation = self.shell.invite(&format!("--node {id} --zone {id}")).await;
         TestStore::start(&[], &["--join", &invitation]).await
+    }
+
+    /// Returns a client of a replica's REST API, with the operator's certificate or with none.
+    pub(super) fn rest(&self, host: u8, is_operator: bool) -> Rest {
+        let file = |name: &str| self.shell.path(&format!("cluster/operator/{name}"));
+        let files = ClientFiles {
+            ca: Some(file("ca.crt")),
+            identity: is_operator.then(|| (file("operator.crt"), file("operator.key"))),
+        };
+        let base = format!("https://127.0.0.{host}:{}", self.port + 10);
+        Rest::encrypted(base, files.config("http/1.1").unwrap())
     }
 
     pub(super) async fn until_succeeds(&self, script: &str) -> String {

@@ -123,7 +123,7 @@ pub(super) fn new_token(request: CreateTokenRequest) -> Result<NewToken, ApiErro
         prefixes,
     } = request;
     let known = Role::named(&role)
-        .ok_or_else(|| ApiError::invalid("role: must be viewer, client, node or operator"))?;
+        .ok_or_else(|| ApiError::invalid("role: must be viewer, client, node, operator or gateway"))?;
     if !prefixes.is_empty() && !known.takes_prefixes() {
         let details = format!(
             "prefixes: the role {role} cannot be limited; omit them, or use the role viewer or client"

@@ -11,6 +11,8 @@ pub(super) mod cluster;
 pub(super) mod deletions;
 pub(super) mod files;
 pub(super) mod folders;
+pub(super) mod in_place;
+pub(super) mod keys;
 pub(super) mod links;
 mod lists;
 pub(super) mod network;

@@ -1,8 +1,10 @@
 //! A writer without a key does not replace an encrypted file, exchange it for plain ones, or add plain ones beside it, because the key
 //! was probably forgotten. A writer that has only other keys has probably named the wrong file: one who changes a key has both.
+//!
+//! All this is about users' own keys. A key of the cluster cannot be forgotten, so a file under one counts as plain.
 
 use zephyrfs_api_client::{ClientError, StatusCode};
-use zephyrfs_cipher::key_id_of;
+use zephyrfs_cipher::own_key_id_of;
 use zephyrfs_proto::coordinator::FileSummary;
 use zephyrfs_proto::rest::UploadChecks;
 
@@ -11,7 +13,7 @@ use crate::transfer::Transfer;
 
 /// Returns true if a writer without a key must leave this file alone.
 pub fn is_encrypted(file: &FileSummary) -> bool {
-    key_id_of(&file.file_hash).is_some()
+    own_key_id_of(&file.file_hash).is_some()
 }
 
 /// Refuses to replace this file if it is encrypted.
@@ -51,7 +53,7 @@ impl Transfer {
 
     /// Returns true if a file needs a key that the writer lacks.
     pub(crate) fn lacks_key_of(&self, file: &FileSummary) -> bool {
-        key_id_of(&file.file_hash).is_some_and(|needed| self.files.keys.with_id(needed).is_none())
+        own_key_id_of(&file.file_hash).is_some_and(|needed| self.files.keys.with_id(needed).is_none())
     }
 
     /// Returns the notice for a writer of new files beside one whose key it lacks. Refuses it unless it has a key, and the options
@@ -71,7 +73,7 @@ impl Transfer {
         let difference = format!(
             "this command encrypts with the key {}, but {id} was stored with the key {}",
             key.id(),
-            key_id_of(&file.file_hash).unwrap_or_default()
+            own_key_id_of(&file.file_hash).unwrap_or_default()
         );
         if options.allow_other_key {
             return Ok(difference);

@@ -6,7 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use zephyrfs_api_client::{Api, ClientError};
-use zephyrfs_cipher::key_id_of;
+use zephyrfs_cipher::own_key_id_of;
 use zephyrfs_proto::coordinator::{FilePolicy, SetPolicyRequest};
 use zephyrfs_runtime::duration;
 use zephyrfs_runtime::prefix::Prefix;
@@ -231,7 +231,7 @@ impl PublicFolders {
         match self.0.effective(&compared(id), Setting::Public) {
             None | Some(PRIVATE) => false,
             Some(INCLUDING_ENCRYPTED) => true,
-            Some(_) => key_id_of(hash).is_none(),
+            Some(_) => own_key_id_of(hash).is_none(),
         }
     }
 }

@@ -35,7 +35,7 @@ impl Downloads {
         destination: Destination,
     ) -> Result<(), ClientError> {
         let attributes = file.attributes.take();
-        let layout = Layout::of(file, self.options.opaque_id, &self.transfer().files.keys)?;
+        let layout = self.transfer().layout(file, self.options.opaque_id).await?;
         let _claim = self.paths.claim(destination.path()).await?;
         let job = Job {
             layout: Arc::new(layout),

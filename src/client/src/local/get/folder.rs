@@ -177,7 +177,7 @@ impl Downloads {
     ) -> Result<(), ClientError> {
         let mut failed = None;
         if let Some(listed) = listed {
-            let chunk_id = listed.file_hash.clone();
+            let chunk_id = listed.chunks.first().map(|chunk| chunk.chunk_id.clone());
             match self.write_file(listed, destination.clone()).await {
                 Ok(()) => return Ok(()),
                 Err(error) => failed = Some((chunk_id, error)),
@@ -188,7 +188,7 @@ impl Downloads {
         let current =
             current.ok_or_else(|| ClientError::NotFound(format!("{id} was deleted in the meantime")))?;
         match (failed, current.chunks.as_slice()) {
-            (Some((tried, error)), [only]) if only.chunk_id == tried => Err(error),
+            (Some((Some(tried), error)), [only]) if only.chunk_id == tried => Err(error),
             _ => self.write_file(current, destination).await,
         }
     }

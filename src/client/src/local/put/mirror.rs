@@ -9,6 +9,7 @@ use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
 
 use super::local_files::{LocalFiles, LocalFolder};
 use super::named;
+use super::other_keys::{KeyName, OtherKeys, StoredKeys};
 use super::private_content::PrivateContent;
 use super::stamps::Stamps;
 use super::unmounted::{Emptied, Losses, MountPoints, is_users_file};
@@ -30,6 +31,7 @@ pub(super) struct Comparison {
     /// Entries that exist on both sides and have all their copies.
     pub(super) healthy: HashMap<String, Healthy>,
     pub(super) private_content: PrivateContent,
+    pub(super) other_keys: OtherKeys,
     /// A failure for each name that is already stored as both a file and a folder.
     pub(super) clashes: Vec<(String, ClientError)>,
     pub(super) notices: Vec<String>,
@@ -39,6 +41,9 @@ pub(super) struct Comparison {
 pub(super) struct Healthy {
     /// As from [`content_of`].
     pub(super) content: blake3::Hash,
+    pub(super) size: u64,
+    /// `None` if only a user's own key can tell its content.
+    pub(super) key: Option<KeyName>,
     attributes: Option<FileAttributes>,
     expires: bool,
 }
@@ -101,6 +106,7 @@ struct Comparing<'c> {
     /// Names that are stored as both a file and a folder.
     double_names: BTreeSet<String>,
     look_alikes: LookAlikes,
+    stored_keys: StoredKeys,
     result: Comparison,
 }
 
@@ -187,7 +193,7 @@ impl<'c> Comparing<'c> {
             inside.any(|id| !stored.common.contains(*id))
         };
         let (_, first) = stored.with_other_key.first_key_value()?;
-        if self.writer.key().is_some() {
+        if self.writer.own_key().is_some() {
             return Some(first);
         }
         if !stored.has_plain_content {
@@ -246,7 +252,11 @@ impl<'c> Comparing<'c> {
     ) {
         let options = &self.writer.options;
         stored.files += usize::from(Kind::of(file.attributes.as_ref()) != Kind::Folder);
-        self.result.private_content.add_stored(&file);
+        let key = self.stored_keys.add(&file);
+        let size = file.file_size.unsigned_abs();
+        if self.result.private_content.add_stored(&file) {
+            self.stored_keys.add_private(size, key.clone());
+        }
         stored.double_names.add(&file.file_id);
         stored.has_plain_content |= file.file_size > 0 && !is_encrypted(&file);
         let parent = folder_of(&file.file_id).unwrap_or_default();
@@ -273,6 +283,8 @@ impl<'c> Comparing<'c> {
             if !options.verify && entry.safe_copies as usize >= needed {
                 let healthy = Healthy {
                     content: digest(&entry.content_id, &file.file_hash),
+                    size,
+                    key,
                     attributes: file.attributes,
                     expires: entry.expires_at > 0,
                 };
@@ -288,6 +300,7 @@ impl<'c> Comparing<'c> {
             if is_users_file(&file.file_id) {
                 let content = digest(&entry.content_id, &file.file_hash);
                 stored.extra_contents.insert(file.file_id.clone(), content);
+                self.stored_keys.add_extra(size, key);
             }
             stored.extra.push(Entry::of(file));
         } else {
@@ -375,6 +388,7 @@ pub(super) async fn compare(
         staying: Taken::default(),
         double_names: BTreeSet::new(),
         look_alikes: LookAlikes::among(local.files.iter().filter_map(|file| file.id.as_deref())),
+        stored_keys: StoredKeys::default(),
         result: Comparison::default(),
     };
     let mut named = named::ids(local);
@@ -390,10 +404,12 @@ pub(super) async fn compare(
         mut staying,
         double_names,
         look_alikes,
+        stored_keys,
         mut result,
         ..
     } = comparing;
     result.notices.extend(look_alikes.notices());
+    result.other_keys = stored_keys.fetch(writer, !result.emptied.is_empty()).await?;
 
     // A folder with a spared file keeps its mode.
     let is_deleted = |entry: &Entry| {

@@ -1,9 +1,11 @@
 //! Stores local files and folders.
 
 pub(crate) mod exclusions;
+mod hashing;
 pub(crate) mod local_files;
 mod mirror;
 mod named;
+mod other_keys;
 mod pipe;
 mod pipeline;
 mod private_content;
@@ -20,10 +22,13 @@ use zephyrfs_api_client::ClientError;
 use zephyrfs_runtime::panics::blocking;
 
 use crate::catalog::folders::count_files;
+use crate::content::attributes::Kind;
+use crate::put::keys::id_for_key;
 use crate::put::options::StoreOptions;
 use crate::put::writer::Writer;
 use crate::report::{Outcome, Report};
 use crate::transfer::files::Files;
+use hashing::StoredSide;
 use local_files::{LocalFiles, LocalFolder};
 use mirror::Comparison;
 use stamps::Stamps;
@@ -119,11 +124,8 @@ impl Files {
     /// # Errors
     /// `Invalid` or the error of a request if nothing was tried. The report has the failures of single files.
     pub async fn store(&self, mut local: LocalFiles, options: &StoreOptions) -> Result<Report, ClientError> {
-        let mut writer = if named::is_one_small_file(&local, options) {
-            Writer::before_limits(self, options)?
-        } else {
-            Writer::new(self, options, None).await?
-        };
+        let mut writer = Writer::before_limits(self, options)?;
+        Box::pin(prepare(&writer, &local)).await?;
         writer.rules = named::rules_of_files(&writer, &local);
         if writer.knows_limits() {
             named::check_all(&writer, &mut local).await?;
@@ -139,6 +141,7 @@ impl Files {
             mut extra,
             emptied,
             healthy,
+            other_keys,
             private_content,
             clashes,
             notices,
@@ -158,15 +161,12 @@ impl Files {
         for folder in emptied.values() {
             sought.extend(folder.contents.iter().copied());
         }
-        let storing = pipeline::store_all(
-            &writer,
-            local.files,
+        let stored = StoredSide {
             healthy,
-            &private_content,
-            stamps,
-            sought,
-            &mut report,
-        );
+            private_content,
+            other_keys,
+        };
+        let storing = pipeline::store_all(&writer, local.files, stored, stamps, sought, &mut report);
         let missing = Box::pin(storing).await?;
         let unconfirmed = unmounted::confirm(
             emptied,
@@ -190,6 +190,17 @@ impl Files {
         report.failures.extend(unconfirmed);
         Ok(report.sorted())
     }
+}
+
+/// Gets the keys for the files, and the limits unless the first begin brings them.
+async fn prepare(writer: &Writer, local: &LocalFiles) -> Result<(), ClientError> {
+    let with_content = local.files.iter().filter(|file| file.kind() == Kind::File);
+    let ids: Vec<_> = with_content.map(|file| id_for_key(file.id.as_deref())).collect();
+    if named::is_one_small_file(local, &writer.options) {
+        return writer.fetch_keys(&ids).await;
+    }
+    tokio::try_join!(biased; writer.fetch_limits(None), writer.fetch_keys(&ids))?;
+    Ok(())
 }
 
 /// Refuses a mirror that would delete too many files. A dry run only says so.

@@ -90,7 +90,9 @@ impl Files {
         reader: impl AsyncRead + Unpin,
         options: &StoreOptions,
     ) -> Result<Report, ClientError> {
-        let mut writer = Writer::new(self, options, Some(id)).await?;
+        let mut writer = Writer::before_limits(self, options)?;
+        let ids = [id];
+        tokio::try_join!(biased; writer.fetch_limits(Some(id)), Box::pin(writer.fetch_keys(&ids)))?;
         let names = match (options.refuse_name_clash, options.refuse_name_of_folder) {
             (true, _) => WriteRules::PATHS,
             (false, true) => WriteRules::LITERAL,

@@ -4,7 +4,7 @@
 //! and commit them. Channels join the steps. In a chain of streams, a step would not be polled while the next one is busy, and
 //! its requests would time out.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,18 +17,18 @@ use tokio_stream::wrappers::ReceiverStream;
 use zephyrfs_api_client::ClientError;
 use zephyrfs_runtime::panics::blocking;
 
-use super::mirror::{Healthy, content_of};
-use super::private_content::PrivateContent;
+use super::hashing::{Hashed, Hashing, Job, StoredSide};
+use super::mirror::content_of;
 use super::stamps::Stamps;
 use crate::content::attributes::Kind;
-use crate::content::chunking::ChunkFormat;
-use crate::put::chunker::Chunker;
 use crate::put::content::HashedFile;
+use crate::put::keys::id_for_key;
 use crate::put::requests::Commit;
 use crate::put::source::LocalFile;
 use crate::put::upload::Upload;
-use crate::put::writer::Writer;
+use crate::put::writer::{self, Writer};
 use crate::report::{Outcome, Report};
+use crate::transfer::cluster_keys::is_outdated_key;
 
 /// Small files are hashed in groups, because a change of threads costs as much as hashing one of them.
 const GROUP_FILES: usize = 64;
@@ -51,13 +51,14 @@ const LARGE_FILE: u64 = 256 << 20;
 
 struct Pipeline<'w> {
     writer: &'w Writer,
-    /// The stored files that need no upload if the local ones are equal.
-    healthy: &'w HashMap<String, Healthy>,
-    stamps: Arc<Stamps>,
+    hashing: Arc<Hashing>,
     /// There is only one file, so no requests can be shared.
     is_alone: bool,
     /// The contents that the caller looks for, and that no local file has had so far.
     sought: Mutex<HashSet<blake3::Hash>>,
+    /// The files whose key was outdated, for a second pass. `None` during that pass.
+    outdated: Mutex<Option<Vec<LocalFile>>>,
+    misleading_ids: Mutex<HashSet<String>>,
     report: Mutex<&'w mut Report>,
 }
 
@@ -67,66 +68,78 @@ struct Pipeline<'w> {
 pub(super) async fn store_all(
     writer: &Writer,
     files: Vec<LocalFile>,
-    healthy: HashMap<String, Healthy>,
-    private_content: &PrivateContent,
+    stored: StoredSide,
     stamps: Stamps,
     mut sought: HashSet<blake3::Hash>,
     report: &mut Report,
 ) -> Result<HashSet<blake3::Hash>, ClientError> {
     let may_skip = !writer.options.has_metadata();
     let set_unchanged_aside = move || {
-        let is_unchanged = |file: &LocalFile| may_skip && stamps.is_unchanged(file, &healthy);
+        let is_unchanged = |file: &LocalFile| may_skip && stamps.is_unchanged(file, &stored.healthy);
         let (unchanged, others): (Vec<_>, Vec<_>) = files.into_iter().partition(is_unchanged);
-        (unchanged, others, healthy, stamps)
+        (unchanged, others, stored, stamps)
     };
-    let (unchanged, files, healthy, stamps) = blocking(set_unchanged_aside).await?;
+    let (unchanged, files, stored, stamps) = blocking(set_unchanged_aside).await?;
     for file in unchanged {
-        if let Some(stored) = file.id.as_ref().and_then(|id| healthy.get(id)) {
+        if let Some(stored) = file.id.as_ref().and_then(|id| stored.healthy.get(id)) {
             sought.remove(&stored.content);
         }
         writer.transfer.advance(file.size);
         report.add(file.id.unwrap_or_default(), file.size, Outcome::Unchanged);
     }
 
+    let hashing = Arc::new(Hashing {
+        options: writer.options.clone(),
+        stored,
+        stamps,
+    });
     let pipeline = Pipeline {
         writer,
-        healthy: &healthy,
-        stamps: Arc::new(stamps),
+        hashing: Arc::clone(&hashing),
         is_alone: files.len() == 1,
         sought: Mutex::new(sought),
+        outdated: Mutex::new(Some(Vec::new())),
+        misleading_ids: Mutex::default(),
         report: Mutex::new(report),
     };
-    let (hashed, to_begin) = mpsc::channel(BATCH);
-    let hashing = pipeline.hash_all(files, private_content, hashed);
     if writer.options.dry_run {
-        tokio::join!(biased; hashing, pipeline.rehearse_all(to_begin));
+        let (hashed, to_rehearse) = mpsc::channel(BATCH);
+        tokio::join!(biased; pipeline.hash_all(files, hashed), pipeline.rehearse_all(to_rehearse));
         return Ok(pipeline.sought.into_inner());
     }
-    let (begun, to_send) = mpsc::channel(BATCH);
-    let (sent, to_commit) = mpsc::channel(BATCH);
-    let beginning = pipeline.begin_all(to_begin, begun);
-    let sending = pipeline.send_all(to_send, sent);
-    let committing = pipeline.commit_all(to_commit);
-    tokio::join!(biased; hashing, beginning, sending, committing);
+    pipeline.run(files).await;
+    let outdated = pipeline.outdated.lock().take();
+    pipeline.run(outdated.unwrap_or_default()).await;
 
-    let stamps = Arc::clone(&pipeline.stamps);
-    let notice = blocking(move || stamps.save()).await?;
+    let notice = blocking(move || hashing.stamps.save()).await?;
     pipeline.report.lock().notices.extend(notice);
     Ok(pipeline.sought.into_inner())
 }
 
 impl<'w> Pipeline<'w> {
-    async fn hash_all(
-        &self,
-        files: Vec<LocalFile>,
-        private_content: &PrivateContent,
-        next: Sender<Upload<'w>>,
-    ) {
+    async fn run(&self, files: Vec<LocalFile>) {
+        let (hashed, to_begin) = mpsc::channel(BATCH);
+        let (begun, to_send) = mpsc::channel(BATCH);
+        let (sent, to_commit) = mpsc::channel(BATCH);
+        let hashing = self.hash_all(files, hashed);
+        let beginning = self.begin_all(to_begin, begun);
+        let sending = self.send_all(to_send, sent);
+        let committing = self.commit_all(to_commit);
+        tokio::join!(biased; hashing, beginning, sending, committing);
+    }
+
+    async fn hash_all(&self, files: Vec<LocalFile>, next: Sender<Upload<'w>>) {
         let next = &next;
         let hash_group = |group| async move {
-            for file in self.hash(group).await {
-                self.sought.lock().remove(&content_of(&file));
-                if let Err(error) = private_content.check(&file) {
+            for hashed in self.hash(group).await {
+                let Hashed { file, variants, .. } = hashed;
+                for variant in variants.iter().chain([&file]) {
+                    self.sought.lock().remove(&content_of(variant));
+                }
+                if hashed.has_misleading_id {
+                    self.misleading_ids.lock().insert(file.id.clone());
+                }
+                if let Err(error) = self.hashing.stored.private_content.check(&file, &variants) {
                     self.record_failure(&file.path, error);
                 } else if let Some(upload) = self.upload_unless_stored(file) {
                     pass_on(next, upload).await;
@@ -139,26 +152,16 @@ impl<'w> Pipeline<'w> {
     }
 
     /// Returns the files that could be read, and records the failures of the others.
-    async fn hash(&self, files: Vec<LocalFile>) -> Vec<HashedFile> {
+    async fn hash(&self, files: Vec<LocalFile>) -> Vec<Hashed> {
         let mut paths = Vec::new();
         let mut jobs = Vec::new();
         for file in files {
             paths.push(file.path.clone());
-            let chunker = self.chunker_for(&file).await;
-            jobs.push((file, chunker));
+            jobs.push(self.job_for(file).await);
         }
-        let key = self.writer.key().cloned();
-        let is_content_defined = self.writer.options.content_defined_chunks;
-        let stamps = Arc::clone(&self.stamps);
+        let hashing = Arc::clone(&self.hashing);
         let read_all = move || {
-            let read = |(file, chunker): (LocalFile, Result<Chunker, ClientError>)| {
-                let format = ChunkFormat {
-                    chunk_size: chunker?.next_cut().chunk_size,
-                    is_content_defined,
-                    key: key.as_ref(),
-                };
-                stamps.read(file, format)
-            };
+            let read = |job: Result<Job, ClientError>| hashing.read(&job?);
             jobs.into_iter().map(read).collect::<Vec<_>>()
         };
         // After a panic there are no results, and each file fails below.
@@ -173,9 +176,8 @@ impl<'w> Pipeline<'w> {
         hashed
     }
 
-    /// Fails for a file that the coordinator would refuse, so that it is not read in vain.
-    async fn chunker_for(&self, file: &LocalFile) -> Result<Chunker, ClientError> {
-        let mut limits = self.writer.limits();
+    async fn job_for(&self, file: LocalFile) -> Result<Job, ClientError> {
+        let mut limits = self.writer.stored_limits();
         if let Some(id) = &file.id {
             let max_length = limits.max_file_id_length.unsigned_abs();
             if id.len() as u64 > max_length {
@@ -185,33 +187,25 @@ impl<'w> Pipeline<'w> {
                 )));
             }
             if file.size >= LARGE_FILE {
-                limits = self.writer.limits_for(id).await?;
+                limits = writer::limits(&self.writer.transfer, id).await?;
             }
         }
-        let options = &self.writer.options;
-        Chunker::for_file(
-            &file.path,
-            file.size,
-            options.chunk_size,
-            options.content_defined_chunks,
-            &limits,
-        )
+        let key = self.writer.key_of(id_for_key(file.id.as_deref()));
+        Ok(Job { file, key, limits })
     }
 
     /// Returns `None`, and records that, if a write would change nothing.
     fn upload_unless_stored(&self, file: HashedFile) -> Option<Upload<'w>> {
-        let stored = self.healthy.get(&file.id);
-        let Some(stored) = stored.filter(|stored| stored.has_content_of(&file)) else {
-            return Some(Upload::new(self.writer, file));
-        };
-        if stored.needs_write(file.attributes.as_ref()) || self.writer.options.has_metadata() {
-            let mut upload = Upload::new(self.writer, file);
-            upload.trusts_copies = true;
-            return Some(upload);
+        if self.hashing.is_stored(&file) {
+            self.writer.transfer.advance(file.size);
+            self.record(file, Outcome::Unchanged);
+            return None;
         }
-        self.writer.transfer.advance(file.size);
-        self.record(file, Outcome::Unchanged);
-        None
+        let stored = self.hashing.stored.healthy.get(&file.id);
+        let trusts_copies = stored.is_some_and(|stored| stored.has_content_of(&file));
+        let mut upload = Upload::new(self.writer, file);
+        upload.trusts_copies = trusts_copies;
+        Some(upload)
     }
 
     async fn rehearse_all(&self, hashed: Receiver<Upload<'w>>) {
@@ -238,8 +232,10 @@ impl<'w> Pipeline<'w> {
             Some(_) => Outcome::Unchanged,
         };
         if matches!(outcome, Outcome::New | Outcome::Replaced) {
-            let is_plain = self.writer.key().is_none() && file.kind() == Kind::File;
-            transfer.rehearse_write(&file.id, file.size, is_plain).await?;
+            let lacks_own_key = self.writer.own_key().is_none() && file.kind() == Kind::File;
+            transfer
+                .rehearse_write(&file.id, file.size, lacks_own_key)
+                .await?;
         }
         Ok(outcome)
     }
@@ -314,7 +310,25 @@ impl<'w> Pipeline<'w> {
         ) {
             upload.abort().await;
         }
-        self.record_failure(&upload.file.path, error);
+        match self.defer(&upload.file, &error).await {
+            Ok(true) => {}
+            Ok(false) => self.record_failure(&upload.file.path, error),
+            Err(error) => self.record_failure(&upload.file.path, error),
+        }
+    }
+
+    /// Keeps a file for the second pass if its key was outdated, and there is a new one. Returns true then.
+    async fn defer(&self, file: &HashedFile, error: &ClientError) -> Result<bool, ClientError> {
+        if !is_outdated_key(error) || self.outdated.lock().is_none() {
+            return Ok(false);
+        }
+        let local = file.to_local();
+        let id = id_for_key(local.id.as_deref());
+        let has_new_key = Box::pin(self.writer.renew_key(id, file.key.as_ref())).await?;
+        if has_new_key && let Some(outdated) = &mut *self.outdated.lock() {
+            outdated.push(local);
+        }
+        Ok(has_new_key)
     }
 
     fn record_failure(&self, path: &Path, error: ClientError) {
@@ -329,10 +343,7 @@ impl<'w> Pipeline<'w> {
             return;
         }
         let mut report = self.report.lock();
-        let looks_like_hash = blake3::Hash::from_hex(&file.id).is_ok();
-        if looks_like_hash && self.writer.key().is_none() && !file.id.eq_ignore_ascii_case(&file.hash) {
-            report.has_misleading_id = true;
-        }
+        report.has_misleading_id |= self.misleading_ids.lock().contains(&file.id);
         if file.id == file.hash {
             report.hashed.push((file.path, file.hash));
         }

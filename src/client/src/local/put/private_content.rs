@@ -26,31 +26,39 @@ impl PrivateContent {
         })
     }
 
-    pub(super) fn add_stored(&mut self, file: &FileSummary) {
+    /// Returns true if the file is private, while others can be public.
+    pub(super) fn add_stored(&mut self, file: &FileSummary) -> bool {
         let Some(folders) = self.folders.as_ref().filter(|_| file.file_size > 0) else {
-            return;
+            return false;
         };
         let content = blake3::hash(file.file_hash.as_bytes());
-        if folders.publish(&file.file_id, &file.file_hash) {
+        let is_public = folders.publish(&file.file_id, &file.file_hash);
+        if is_public {
             self.public.insert(content);
         } else {
             self.private.insert(content, file.file_id.clone());
         }
+        !is_public
     }
 
-    /// Refuses a file that would publish private content.
-    pub(super) fn check(&self, file: &HashedFile) -> Result<(), ClientError> {
-        let Some(folders) = &self.folders else {
+    pub(super) fn would_publish(&self, file: &HashedFile) -> bool {
+        let folders = self.folders.as_ref();
+        folders.is_some_and(|folders| folders.publish(&file.id, &file.hash))
+    }
+
+    /// Refuses a file that would publish private content. `variants` has the same content under the keys of other stored files.
+    pub(super) fn check(&self, file: &HashedFile, variants: &[HashedFile]) -> Result<(), ClientError> {
+        if !self.would_publish(file) {
             return Ok(());
-        };
-        let content = blake3::hash(file.hash.as_bytes());
-        match self.private.get(&content) {
-            Some(private) if !self.public.contains(&content) && folders.publish(&file.id, &file.hash) => {
-                Err(ClientError::Refused(format!(
-                    "it would be public, but has the content of the private file {private}; keep its new folder private \
-                     with `coordinator policy set FOLDER/ --public off`, or add --allow-weaker-policy to publish it"
-                )))
-            }
+        }
+        let all = std::iter::once(file).chain(variants);
+        let contents: Vec<_> = all.map(|file| blake3::hash(file.hash.as_bytes())).collect();
+        let is_public_already = contents.iter().any(|content| self.public.contains(content));
+        match contents.iter().find_map(|content| self.private.get(content)) {
+            Some(private) if !is_public_already => Err(ClientError::Refused(format!(
+                "it would be public, but has the content of the private file {private}; keep its new folder private \
+                 with `coordinator policy set FOLDER/ --public off`, or add --allow-weaker-policy to publish it"
+            ))),
             _ => Ok(()),
         }
     }

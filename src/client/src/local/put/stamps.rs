@@ -89,7 +89,7 @@ impl Revision {
 #[derive(Default)]
 pub(super) struct Stamps {
     directory: PathBuf,
-    /// Describes the options and the key, which decide about the chunks.
+    /// Describes the options and the user's own key, which decide about the chunks. A key of the cluster is named by the content in each stamp.
     format: String,
     /// By the start of their ids.
     folders: BTreeMap<String, Folder>,
@@ -110,7 +110,7 @@ impl Stamps {
         let Some(directory) = options.cache.clone() else {
             return Self::default();
         };
-        let key_id = writer.key().map_or("", |key| key.id());
+        let key_id = writer.own_key().map_or("", |key| key.id());
         let chunk_size = options.chunk_size.unwrap_or(0);
         let empty = |local: &LocalFolder| {
             let mount_points = local.mount_points.iter().map(|id| mount_stamp(id));

@@ -115,6 +115,11 @@ async fn request_body_examples_are_valid_requests() {
     };
     // Ordered so that each request finds the objects that it needs.
     let bodies = [
+        ("/api/v1/encryptable-files/swap", "post", "", 404),
+        ("/api/v1/file-keys", "post", "", 200),
+        ("/api/v1/key-renames", "post", "", 200),
+        // This cluster does not encrypt.
+        ("/api/v1/key-replacements", "post", "", 409),
         ("/api/v1/nodes/register", "post", "", 200),
         ("/api/v1/files/register", "post", "", 201),
         ("/api/v1/files", "post", "", 200),
@@ -212,7 +217,7 @@ async fn common_parameters_and_headers_are_described() {
             }
         }
     }
-    assert_eq!(reads, 28);
+    assert_eq!(reads, 29);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@ mod attributes;
 mod checks;
 mod deferred;
 mod folder_rename;
+mod keys;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -184,6 +185,7 @@ impl ComposeFile {
             nodes: begin.nodes,
             files: begin.files,
             chunks: begin.chunks,
+            named: vec![self.row_of_keys()],
             ..ReadSet::default()
         }
     }
@@ -288,7 +290,10 @@ impl ComposeFile {
         if let Some(rename) = &self.begins_rename {
             rename.record(id, &mut draft, context.now);
         }
-        draft.finish(Response::FilePromoted { outcome })
+        let effects = draft.finish(Response::FilePromoted { outcome })?;
+        // Last, because clients answer this refusal with a transfer, which every other one makes pointless.
+        self.check_keys(&rows, view)?;
+        Ok(effects)
     }
 
     fn check(&self, rows: &[&FileRow], view: &View, context: &Context) -> Result<(), Rejection> {

@@ -59,10 +59,12 @@ impl BeginUpload {
         let current = view.files.get(&file);
         command.author.check(&file, current)?;
         check_replaced(&file, command.replaces.as_ref(), current, context)?;
-        let current_size = current.map_or(ByteSize::ZERO, |current| current.size);
-        view.policies
-            .check_quota(&file, command.size.minus(current_size))?;
-        budgets::check_upload(command, view)?;
+        if !upload.is_in_place_upload() {
+            let current_size = current.map_or(ByteSize::ZERO, |current| current.size);
+            view.policies
+                .check_quota(&file, command.size.minus(current_size))?;
+            budgets::check_upload(command, view)?;
+        }
         let deletion = NewTask {
             request: id,
             reason: TaskReason::Replaced,
@@ -105,6 +107,7 @@ impl BeginUpload {
         };
         mutations.push(Mutation::PutFile(upload.clone(), row));
         let mut draft = Draft::new(view, context);
+        draft.is_in_place = upload.is_in_place_upload();
         draft.apply(mutations);
         if let Some(earlier) = view.files.get(upload) {
             draft.release(upload, earlier, context.now);

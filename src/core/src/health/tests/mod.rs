@@ -9,7 +9,7 @@ mod replicas;
 
 use std::collections::BTreeSet;
 
-use super::{BackupFacts, Counts, Diagnosis, Facts, HealthSettings, HistoryFacts, diagnose};
+use super::{BackupFacts, Counts, Diagnosis, Facts, HealthSettings, HistoryFacts, KeyFacts, diagnose};
 use crate::copies::Condition;
 use crate::directory::Directory;
 use crate::engine::FullDisks;
@@ -35,11 +35,13 @@ struct Scene {
     full_disks: FullDisks,
     backups: BackupFacts,
     history: HistoryFacts,
+    plain: super::PlainFacts,
     database_problem: Option<&'static str>,
     replicas_differ: bool,
     expiring_certificates: Vec<String>,
     wide_prefixes: Vec<String>,
     is_ahead_of_clock: bool,
+    keys: KeyFacts,
     directory: Directory,
     later_nodes: Vec<NodeId>,
 }
@@ -66,11 +68,13 @@ fn healthy() -> Scene {
             ..BackupFacts::default()
         },
         history: HistoryFacts::default(),
+        plain: super::PlainFacts::default(),
         database_problem: None,
         replicas_differ: false,
         expiring_certificates: Vec::new(),
         wide_prefixes: Vec::new(),
         is_ahead_of_clock: false,
+        keys: KeyFacts::default(),
         directory: Directory::default(),
         later_nodes: Vec::new(),
     };
@@ -138,6 +142,7 @@ impl Scene {
     fn diagnosis(&self) -> Diagnosis {
         diagnose(&Facts {
             history: &self.history,
+            plain: self.plain,
             now: NOW,
             settings: HealthSettings {
                 replication_factor: self.replication_factor,
@@ -160,6 +165,7 @@ impl Scene {
             unknown_chunks: self.unknown_chunks,
             full_disks: &self.full_disks,
             backups: self.backups,
+            keys: &self.keys,
             directory: &self.directory,
             later_nodes: &self.later_nodes,
             database_problem: self.database_problem,

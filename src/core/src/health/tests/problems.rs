@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use super::{Scene, healthy};
 use crate::copies::Condition;
 use crate::directory::ListedReplica;
-use crate::health::{ProblemKind, is_nearly_full};
+use crate::health::{KeyFacts, ProblemKind, Readiness, is_nearly_full};
 use crate::repair::{PendingWork, TaskClass};
 use crate::row::{Announcement, DiskEvidence};
 use crate::test_nodes::{NOW, TestNode, basic_node, seconds_ago, store, volunteer};
@@ -425,6 +425,18 @@ fn rows_of_history() -> Vec<Row> {
                 "files_degraded, 4: Chunks of files have too few copies: 4 in at least 1 file and 2 earlier versions",
             ],
         ),
+        row(
+            healthy().with(|scene| {
+                scene.plain.left.files = 2;
+                scene.plain.left.file_bytes = ByteSize::new(2_048);
+                scene.plain.left.versions = 1;
+                scene.plain.permitted.files = 1;
+            }),
+            [
+                "plain_content, 3: Storage nodes can read content that is not encrypted yet: 2 files (2.0 KiB) and 1 earlier version (0 B)",
+                "plain_content_permitted, 1: Storage nodes can read content whose policy makes encryption optional: 1 file (0 B)",
+            ],
+        ),
         row(with_history.clone(), []),
         row(
             with_history.clone().fill_levels([87; 4]),
@@ -446,6 +458,49 @@ fn rows_of_history() -> Vec<Row> {
     ]
 }
 
+fn rows_of_keys() -> Vec<Row> {
+    let with = |keys| healthy().with(|scene| scene.keys = keys);
+    let waiting = |has_content, old_callers: &[&str]| {
+        with(KeyFacts::Waiting(Readiness {
+            watching_since: seconds_ago(60),
+            old_callers: old_callers.iter().map(ToString::to_string).collect(),
+            has_content,
+        }))
+    };
+    let encrypting = |locked: &[&str]| {
+        with(KeyFacts::Encrypting {
+            locked: locked.iter().map(ToString::to_string).collect(),
+            recovery_keys: vec!["0a".to_owned()],
+        })
+    };
+    vec![
+        row(
+            with(KeyFacts::NoRecoveryKey),
+            ["no_recovery_key, 1: Storage nodes can read new files, because the cluster has no recovery key"],
+        ),
+        row(waiting(false, &[]), []),
+        row(
+            waiting(true, &[]),
+            [
+                "encryption_waits, 1: New files stay plain until no old client has called for a week: 7 days left",
+            ],
+        ),
+        row(
+            waiting(false, &["gateway 0.19 at ::1"]),
+            [
+                "old_clients, 1: Storage nodes can read new files, because some callers could not read encrypted ones: gateway 0.19 at ::1",
+            ],
+        ),
+        row(encrypting(&[]), []),
+        row(
+            encrypting(&["r2"]),
+            [
+                "keys_locked, 1: Replicas cannot open the master secret, so they serve no encrypted files: r2 (it needs the recovery key 0a)",
+            ],
+        ),
+    ]
+}
+
 fn all_rows() -> impl Iterator<Item = Row> {
     let tables = [
         rows_of_files(),
@@ -455,6 +510,7 @@ fn all_rows() -> impl Iterator<Item = Row> {
         rows_of_uploads(),
         rows_of_history(),
         rows_of_the_directory(),
+        rows_of_keys(),
     ];
     tables.into_iter().flatten()
 }

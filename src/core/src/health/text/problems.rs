@@ -43,6 +43,15 @@ impl Problem {
                 };
                 folders.iter().map(describe).collect::<Vec<_>>().join(", ")
             }
+            Details::Plain(content) => {
+                let files = (content.files, "file", content.file_bytes);
+                let versions = (content.versions, "earlier version", content.version_bytes);
+                let amounts = [files, versions].into_iter().filter(|(count, ..)| *count > 0);
+                let describe = |(count, noun, bytes): (u64, &str, ByteSize)| {
+                    format!("{} ({})", counted(count, noun), bytesize::ByteSize(bytes.get()))
+                };
+                amounts.map(describe).collect::<Vec<_>>().join(" and ")
+            }
             Details::Nodes(nodes) => first_names(nodes),
             Details::Behind(nodes) => first_names(nodes),
             Details::NewerBackup { nodes, cluster } => {
@@ -55,6 +64,18 @@ impl Problem {
                 };
                 keys.iter().map(describe).collect::<Vec<_>>().join(", ")
             }
+            Details::Locked {
+                replicas,
+                recovery_keys,
+            } => {
+                format!(
+                    "{} (it needs the recovery key {})",
+                    first_names(replicas),
+                    recovery_keys.join(" or ")
+                )
+            }
+            Details::Callers(callers) => callers.join(", "),
+            Details::DaysLeft(days) => format!("{} left", counted(*days, "day")),
             Details::Links(links) => describe_links(links.iter()).join("; "),
             Details::Certificates(certificates) => first_names(certificates),
             Details::Prefixes(prefixes) => prefixes.join(", "),
@@ -121,6 +142,10 @@ impl ProblemKind {
             Self::VersionsLost => "Chunks of earlier versions are lost",
             Self::VersionsUnavailable => "Chunks of earlier versions cannot be read",
             Self::HistoryTakesSpace => "Earlier versions take space that new files need",
+            Self::PlainContent => "Storage nodes can read content that is not encrypted yet",
+            Self::PlainContentPermitted => {
+                "Storage nodes can read content whose policy makes encryption optional"
+            }
             Self::HistoryBudgetFull => "Folders have nearly used up their history budget",
             Self::SharedHistoryFull => "The folders without a quota have nearly used up their history budget",
             Self::RepairLacksRoom => "Coded chunks lack shards, and their repair waits for room",
@@ -167,6 +192,14 @@ impl ProblemKind {
             Self::RecoveryKeysDiffer => "The replicas have different recovery keys",
             Self::NoSurvivingBackup => "No backup would survive the loss of all replicas",
             Self::NoUpgradeBackup => "The upgrade of the data version waits, because its backup fails",
+            Self::KeysLocked => "Replicas cannot open the master secret, so they serve no encrypted files",
+            Self::NoRecoveryKey => {
+                "Storage nodes can read new files, because the cluster has no recovery key"
+            }
+            Self::OldClients => {
+                "Storage nodes can read new files, because some callers could not read encrypted ones"
+            }
+            Self::EncryptionWaits => "New files stay plain until no old client has called for a week",
             Self::TooFewNodes => "New files get too few copies",
             Self::AllNodesSleep => "All storage nodes may sleep, so files can be unreadable at times",
             Self::NodesAsleep => "Storage nodes are asleep or paused, as announced",
@@ -224,6 +257,14 @@ impl ProblemKind {
             Self::HistoryTakesSpace => {
                 "`coordinator file purge FOLDER/` frees the history of a folder for good, and keeps its current \
                  files. Deleting files frees no space until their versions expire or are purged."
+            }
+            Self::PlainContent => {
+                "An operator encrypts it with `coordinator key rotate`, which reads it and stores it again. The files \
+                 keep their times, versions and links."
+            }
+            Self::PlainContentPermitted => {
+                "Once no client of 0.19 reads such a folder, encrypt it with `coordinator key rotate FOLDER \
+                 --include-plain`, and unset the encryption in its policy."
             }
             Self::HistoryBudgetFull | Self::SharedHistoryFull => {
                 "Writes beyond it are refused. Free a folder's history with `coordinator file purge FOLDER/`, or \
@@ -330,6 +371,21 @@ impl ProblemKind {
             Self::NoUpgradeBackup => {
                 "The leader's log shows the reason. Correct backup.location, or free space there. To upgrade without a way \
                  back, set backup.before_upgrade to false."
+            }
+            Self::KeysLocked => {
+                "Put the old recovery key back as backup.recovery_key_file, and restart them. Nothing was overwritten. To \
+                 replace that key, change no TLS key or node CA in the same restart."
+            }
+            Self::NoRecoveryKey => {
+                "Run `coordinator cluster complete`, or `coordinator key create FILE` without a cluster folder. Give every \
+                 replica that key as backup.recovery_key_file, and keep a copy elsewhere."
+            }
+            Self::OldClients => {
+                "Upgrade them to 0.20, and give gateways that serve public files a token of the role gateway. Encryption \
+                 begins a week after their last call, or at once with `coordinator key begin`."
+            }
+            Self::EncryptionWaits => {
+                "Clients and gateways of 0.19 cannot read encrypted files. If all are upgraded, run `coordinator key begin`."
             }
             Self::TooFewNodes => "Repair adds the others when enough nodes are in service.",
             Self::AllNodesSleep => "Add two nodes that stay on. Repair then gives them a copy of each chunk.",

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::id::NodeId;
 use crate::row::{
-    Announcement, AnnouncementRow, CertificateWarningRow, Fingerprint, Link, LinkRow, NamedRow, RecoveryRow,
-    TokenDraft, TokenKind, TokenRow,
+    Announcement, AnnouncementRow, CertificateWarningRow, Fingerprint, KeyNote, KeyRecord, KeyRow, Link,
+    LinkRow, NamedRow, RecoveryRow, TokenDraft, TokenKind, TokenRow,
 };
 use crate::units::{Millis, Timestamp};
 
@@ -75,6 +75,8 @@ pub enum StoredKind {
     },
     #[serde(rename = "Link@16")]
     Link(Box<Link>),
+    #[serde(rename = "Keys@17")]
+    Keys(Box<KeyRecord>),
 }
 
 impl NewRow {
@@ -95,6 +97,12 @@ impl NewRow {
     /// Returns a new report that a certificate expires soon.
     pub fn certificate_warning(text: String, valid_for: Millis) -> Self {
         Self::without_secret(text, StoredKind::CertificateWarning, Some(valid_for))
+    }
+
+    /// Returns a new note about encryption.
+    pub fn key_note(note: KeyNote, valid_for: Option<Millis>) -> Self {
+        let kind = StoredKind::Keys(Box::new(KeyRecord::Note(note)));
+        Self::without_secret("keys".to_owned(), kind, valid_for)
     }
 
     /// Returns a new row of any kind but a token.
@@ -182,6 +190,7 @@ impl From<NamedRow> for StoredNamedRow {
             NamedRow::Token(token) => return token.into(),
             NamedRow::Link(row) => StoredKind::Link(Box::new(row.link)),
             NamedRow::Announcement(row) => StoredKind::Announcement(row.announcement),
+            NamedRow::Keys(row) => StoredKind::Keys(row.record),
             NamedRow::CertificateWarning(_) => StoredKind::CertificateWarning,
             NamedRow::Recovery(recovery) => StoredKind::Recovery {
                 later_nodes: recovery.later_nodes,
@@ -235,6 +244,13 @@ impl From<StoredNamedRow> for NamedRow {
                     later_nodes,
                     lost_cluster,
                     backup_at: created_at,
+                });
+            }
+            StoredKind::Keys(record) => {
+                return Self::Keys(KeyRow {
+                    record,
+                    written_at: created_at,
+                    expires_at: stored.expires_at,
                 });
             }
             StoredKind::Link(link) => {

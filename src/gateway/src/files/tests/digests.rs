@@ -1,10 +1,9 @@
-use axum::http::Request;
 use data_encoding::{BASE64, HEXLOWER};
 use zephyrfs_proto::coordinator::FileSummary;
 
 use crate::failure::Code;
 use crate::files::{Algorithm, Checksum, Digests};
-use crate::testing::{OfflineGateway, fixed_key, outcome, random_key};
+use crate::testing::{fixed_key, outcome, random_key};
 
 /// The published checksums of the text `123456789`.
 const CHECK_VALUES: [(Algorithm, &str); 5] = [
@@ -33,15 +32,15 @@ fn joined(algorithm: Algorithm, texts: &[&str], of_content: bool) -> String {
 }
 
 /// Returns the digests that the gateway reports for a file of nine bytes.
-fn reported(offline: &OfflineGateway, stored: &str, file_hash: &str) -> Digests {
-    let (request, ()) = Request::new(()).into_parts();
-    let files = offline.gateway.files(None, &request).unwrap();
-    files.digests_of(&FileSummary {
+fn reported(stored: &str, file_hash: &str) -> Digests {
+    let file = FileSummary {
         digests: stored.to_owned(),
         file_hash: file_hash.to_owned(),
         file_size: 9,
         ..FileSummary::default()
-    })
+    };
+    let key = Some(fixed_key()).filter(|key| file_hash.contains(key.id()));
+    Digests::of_summary(&file, key.as_ref())
 }
 
 fn example() -> Digests {
@@ -124,7 +123,6 @@ fn digests_are_stored_as_words() {
 
 #[test]
 fn stored_digests_are_read_without_the_words_that_are_unknown() {
-    let offline = OfflineGateway::new();
     for (stored, checksum) in [
         ("9 abc", None),
         ("9 abc CRC32 y/Q5Jg==", example().checksum),
@@ -132,7 +130,7 @@ fn stored_digests_are_read_without_the_words_that_are_unknown() {
         ("9 abc CRC32", None),
         ("9 abc XXHASH y/Q5Jg==", None),
     ] {
-        let digests = reported(&offline, stored, "hash");
+        let digests = reported(stored, "hash");
         assert_eq!(digests.size, 9, "{stored}");
         assert_eq!(digests.etag, "abc", "{stored}");
         assert_eq!(digests.checksum, checksum, "{stored}");
@@ -141,9 +139,8 @@ fn stored_digests_are_read_without_the_words_that_are_unknown() {
 
 #[test]
 fn file_without_valid_digests_gets_an_etag_from_its_hash() {
-    let offline = OfflineGateway::new();
     for stored in ["", "9", "nine abc", "-9 abc", "8 abc CRC32 y/Q5Jg=="] {
-        let digests = reported(&offline, stored, "abc");
+        let digests = reported(stored, "abc");
         assert_eq!(digests.size, 9, "{stored}");
         // The start of the BLAKE3 hash of `abc`.
         assert_eq!(digests.etag, "6437b3ac38465133ffb63b75273a8db5-1", "{stored}");
@@ -153,14 +150,13 @@ fn file_without_valid_digests_gets_an_etag_from_its_hash() {
 
 #[test]
 fn digests_of_an_encrypted_file_are_readable_only_with_its_key() {
-    let offline = OfflineGateway::new();
     let key = fixed_key();
     let stored = example().encode(Some(&key)).unwrap();
     let mut frame = BASE64.decode(stored.as_bytes()).unwrap();
     key.decrypt(&mut frame).unwrap();
     assert_eq!(frame, b"9 abc CRC32 y/Q5Jg==");
 
-    let digests = reported(&offline, &stored, &key.seal([]));
+    let digests = reported(&stored, &key.seal([]));
     assert_eq!(digests.etag, "abc");
     assert_eq!(digests.checksum, example().checksum);
 
@@ -171,7 +167,7 @@ fn digests_of_an_encrypted_file_are_readable_only_with_its_key() {
         (foreign.as_str(), key.seal([])),
         ("9 abc", key.seal([])),
     ] {
-        let etag = reported(&offline, stored, &file_hash).etag;
+        let etag = reported(stored, &file_hash).etag;
         assert!(etag.ends_with("-1"), "{stored}: {etag}");
     }
 }

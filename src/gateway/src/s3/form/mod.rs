@@ -19,10 +19,11 @@ use zephyrfs_client::Url;
 
 use super::address::lacks_bucket;
 use super::call::{Call, Credentials, credentials_of};
+use super::encryption::{ENCRYPTION, with_encryption};
 use super::features::check_header;
 use super::objects::headers_of;
 use super::tags::{TAGGING_HEADER, Tags};
-use super::{old_signature, signature, with_encryption};
+use super::{old_signature, signature};
 use crate::failure::{Code, Result};
 use crate::files::{ByteStream, CONTENT_HEADERS, Digests, Expected, Incoming, PATH, set, stream_of, text};
 use crate::gateway::Gateway;
@@ -91,7 +92,7 @@ pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Bod
     let files = gateway.s3_files(credentials.token, &request)?;
     let location = location_of(&request, &address.key, gateway.has_tls);
     // The signature does not cover the request's own headers.
-    request.headers = headers_from(&fields, gateway.encrypts())?;
+    request.headers = headers_from(&fields)?;
     let call = Call::of_caller(files, request, address)?;
     let checksum = call.checksum()?;
     let expected = Expected {
@@ -100,9 +101,9 @@ pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Bod
         ..Expected::of(&call.request.headers)?
     };
     let content = Incoming::new(within(content, policy.sizes), expected);
-    let digests = call.store_object(content).await?;
-    let response = confirm(&call, &fields, &digests, &location).await?;
-    Ok(with_encryption(response, gateway.encrypts()))
+    let stored = call.store_object(content).await?;
+    let response = confirm(&call, &fields, &stored.digests, &location).await?;
+    Ok(with_encryption(response, stored.is_encrypted))
 }
 
 /// Checks the signature of the policy.
@@ -135,12 +136,19 @@ async fn authenticate(gateway: &Gateway, fields: &Fields) -> Result<(Credentials
 }
 
 /// Returns the headers of an equal `PUT`. Only the fields that describe the new object become one, so no form can copy an object.
-pub(super) fn headers_from(fields: &Fields, encrypts: bool) -> Result<HeaderMap> {
+pub(super) fn headers_from(fields: &Fields) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
     for (field, value) in fields {
         let name = if field == "acl" { "x-amz-acl" } else { field };
-        check_header(name, value.as_bytes(), encrypts)?;
-        let is_kept = ["content-type", "content-md5", "x-amz-acl", TAGGING_HEADER].contains(&name)
+        check_header(name, value.as_bytes())?;
+        let is_kept = [
+            "content-type",
+            "content-md5",
+            "x-amz-acl",
+            ENCRYPTION,
+            TAGGING_HEADER,
+        ]
+        .contains(&name)
             || CONTENT_HEADERS.contains(&name)
             || name.starts_with("x-amz-meta-")
             || name.starts_with("x-amz-checksum-");

@@ -146,7 +146,7 @@ fn policy_with_an_unknown_condition_is_invalid() {
 #[test]
 fn only_fields_that_describe_the_object_become_headers() {
     let headers = |name: &str, value: &str| {
-        let headers = headers_from(&[(name.to_owned(), value.to_owned())].into(), false);
+        let headers = headers_from(&[(name.to_owned(), value.to_owned())].into());
         outcome(headers).map(|headers| headers.len())
     };
     for name in [

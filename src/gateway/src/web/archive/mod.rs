@@ -31,7 +31,9 @@ use super::routes::RouteTable;
 use super::visitor::{ARCHIVE, Visitor, token_of};
 use super::{attachment, moment_of};
 use crate::failure::{Code, Failure, Result};
-use crate::files::{ByteStream, COMPONENT, CallerFiles, Expected, Incoming, query_of, stream_of};
+use crate::files::{
+    ByteStream, COMPONENT, CallerFiles, Expected, Incoming, ids_and_hashes, query_of, stream_of,
+};
 use crate::gateway::Gateway;
 use crate::secrets::Grant;
 use zip::{Memory, Zip};
@@ -215,7 +217,7 @@ struct Archiver {
 
 /// Returns the content of an entry. That of a small file has arrived already.
 async fn content_of(files: CallerFiles, record: Result<FileRecord>) -> Result<ByteStream> {
-    let object = files.object_of(record?)?;
+    let object = files.object_of(record?).await?;
     let content = files.read(&object, 0..object.digests.size);
     if object.digests.size > SMALL_FILE {
         return Ok(content);
@@ -337,6 +339,8 @@ impl Archiver {
         if !sought.is_empty() {
             records = files.find_first(sought.into_iter()).await?;
         }
+        // Files outside of folders have one key each. This caches them with one request.
+        files.keys_of(&ids_and_hashes(records.iter().flatten())).await?;
         self.confirm().await?;
         files.caller = files.caller.for_reads_of(records.iter().flatten());
         Ok((records.into(), files))

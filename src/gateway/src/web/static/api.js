@@ -92,11 +92,12 @@ export async function send(url, options) {
  * @param {string} method
  * @param {string} url
  * @param {object} [body]
+ * @param {RequestInit} [options]
  * @returns {Promise<any>}
  */
-export async function call(method, url, body) {
+export async function call(method, url, body, options = {}) {
   const headers = { ...authorization(), ...(body && { "Content-Type": "application/json" }) };
-  const answer = await send(url, { method, headers, body: body && JSON.stringify(body) });
+  const answer = await send(url, { method, headers, body: body && JSON.stringify(body), ...options });
   return answer.size ? JSON.parse(await answer.text()) : null;
 }
 

@@ -1,13 +1,16 @@
 // Changes many entries, a thousand with each request, and tells the user how far it got.
 
-import { post, Refusal } from "./api.js";
+import { address, call, Refusal } from "./api.js";
 import { count, counted } from "./format.js";
-import { isFolder, quoted } from "./names.js";
+import { childOf, isFolder, quoted } from "./names.js";
 import { box, button, changed, dialog, element, explain, notify, paragraph } from "./parts.js";
 
 /** The limits of one request. The gateway allows 1 MiB, and a character takes at most three bytes. */
 const MAX_CHANGES = 1000;
 const MAX_CHARACTERS = 340_000;
+
+/** Content that the gateway may have to encrypt again in one request. With more, the progress would stand still for long. */
+const MAX_BYTES = 256 << 20;
 
 /** @typedef {{action: string, renames_folder?: string} & Record<string, unknown>} Change */
 
@@ -72,8 +75,19 @@ export function whileLooking(look) {
 }
 
 /**
+ * Returns true if a file goes to another top-level folder, which has another key. A renamed top-level folder keeps its key.
+ * @param {Change} change
+ */
+function needsOtherKey({ id, to, renames_folder }) {
+  if (typeof id !== "string" || typeof to !== "string") return false;
+  const [source, target] = [childOf("", id), childOf("", to)];
+  const isRenamed = renames_folder === source && to === target + id.slice(source.length);
+  return source !== target && !isRenamed;
+}
+
+/**
  * Yields the entries of each request, each with its change.
- * @template T
+ * @template {{id: string, size?: number}} T
  * @param {T[]} entries
  * @param {(entry: T) => Change} changeOf
  */
@@ -81,16 +95,21 @@ function* batchesOf(entries, changeOf) {
   /** @type {{entry: T, change: Change}[]} */
   let batch = [];
   let characters = 0;
+  let bytes = 0;
   for (const entry of entries) {
     const change = changeOf(entry);
     const length = JSON.stringify(change).length + 1;
-    if (batch.length === MAX_CHANGES || (batch.length && characters + length > MAX_CHARACTERS)) {
+    const size = needsOtherKey(change) ? (entry.size ?? 0) : 0;
+    const isFull = batch.length === MAX_CHANGES || characters + length > MAX_CHARACTERS || bytes + size > MAX_BYTES;
+    if (batch.length && isFull) {
       yield batch;
       batch = [];
       characters = 0;
+      bytes = 0;
     }
     batch.push({ entry, change });
     characters += length;
+    bytes += size;
   }
   if (batch.length) yield batch;
 }
@@ -101,8 +120,10 @@ function* batchesOf(entries, changeOf) {
  * @returns {Promise<(Refusal | undefined)[]>}
  */
 async function sendChanges(changes) {
+  // Encrypting a large file again takes longer than the usual timeout.
+  const options = changes.some(needsOtherKey) ? { signal: null } : {};
   /** @type {{results: {status: number, error?: string, for_people?: string}[]}} */
-  const { results } = await post("changes", { changes });
+  const { results } = await call("POST", address("api/changes"), { changes }, options);
   return results.map((result, position) => {
     const isGone = result.status === 404 && changes[position]?.action === "delete";
     return result.status < 300 || isGone ? undefined : new Refusal(result.status, result);

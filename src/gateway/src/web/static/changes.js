@@ -157,11 +157,11 @@ async function relocate(selection, folder, newIdOf, isRenaming = false) {
   if (!choice) return false;
 
   const plan = taken.plan(wanted, choice);
-  const moves = entries.flatMap(({ id, wanted }) => {
+  const moves = entries.flatMap(({ id, size, wanted }) => {
     const step = plan.get(wanted);
     // The coordinator refuses a loss of protection that the user has not accepted.
     const allow_weaker_policy = warned.some((top) => (isFolder(top) ? id.startsWith(top) : id === top));
-    return step ? [{ id, ...step, allow_weaker_policy }] : [];
+    return step ? [{ id, size, ...step, allow_weaker_policy }] : [];
   });
   const renamed = moving.map(({ id }) => id).filter(isFolder);
   /** @param {typeof moves} done */
@@ -176,7 +176,7 @@ async function relocate(selection, folder, newIdOf, isRenaming = false) {
   await changeAll(
     isRenaming ? ["Renaming", "Renamed"] : ["Moving", "Moved"],
     moves,
-    (move) => moveOf(move, renamed),
+    ({ size: _, ...move }) => moveOf(move, renamed),
     isReversible ? moveBack : undefined,
   );
   return true;

@@ -13,7 +13,7 @@ use crate::base::validate::{at_most, byte_size, free_text, id, invalid, plain_te
 use crate::base::{ChunkDescription, Limits, ServiceError};
 
 pub(super) use crate::base::validate::{node_ids, optional_id};
-pub(super) use uploads::{copies, metadata, policy_change, upload};
+pub(super) use uploads::{MAX_METADATA_BYTES, copies, metadata, policy_change, upload};
 
 /// A validated file registration.
 #[derive(Debug, Clone, PartialEq, Eq)]

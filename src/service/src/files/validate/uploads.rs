@@ -23,7 +23,7 @@ const MAX_LINK_TARGET: usize = 20 << 10;
 
 const MAX_CONTENT_TYPE: usize = 256;
 const MAX_VALUES: usize = 64;
-const MAX_METADATA_BYTES: usize = 4_096;
+pub(crate) const MAX_METADATA_BYTES: usize = 4_096;
 /// Longest retention of deleted files.
 const MAX_KEEP: Duration = Duration::from_hours(36_500 * 24);
 

@@ -1,0 +1,74 @@
+//! Reads and writes what the replicas tell each other about encryption.
+
+use std::collections::BTreeMap;
+
+use zephyrfs_core::Command;
+use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
+use zephyrfs_core::row::{KeyNote, KeyRecord, NamedRow, NewRow, WrappedSecret};
+use zephyrfs_core::units::{Millis, Timestamp};
+
+use super::Keys;
+use crate::base::ServiceError;
+
+/// Start of the ids of the master secret and the notes.
+const PREFIX: &str = "keys-";
+/// They are read every second, and other rows follow them.
+const PAGE_SIZE: usize = 16;
+
+/// The master secret and the valid notes, each with the time at which it was written.
+#[derive(Default)]
+pub(super) struct Notes {
+    pub(super) master: Option<(WrappedSecret, Timestamp)>,
+    pub(super) watching_since: Option<Timestamp>,
+    pub(super) old_callers: BTreeMap<String, Timestamp>,
+    pub(super) locked: BTreeMap<String, Timestamp>,
+}
+
+pub(super) fn id_of(note: &KeyNote) -> String {
+    match note {
+        KeyNote::Watching => format!("{PREFIX}watching"),
+        KeyNote::OldCaller(caller) => format!("{PREFIX}caller-{}", blake3::hash(caller.as_bytes()).to_hex()),
+        KeyNote::Locked(replica) => format!("{PREFIX}locked-{replica}"),
+    }
+}
+
+impl Keys {
+    /// Reads this replica's state.
+    pub(super) async fn read_notes(&self) -> Result<Notes, ServiceError> {
+        let mut notes = Notes::default();
+        let mut cursor = Some(PREFIX.to_owned());
+        while let Some(after) = cursor.filter(|id| id.starts_with(PREFIX)) {
+            let reading = self.base.engine.named_rows(Some(after), PAGE_SIZE);
+            let page = self.base.read("the keys", None, reading).await?;
+            cursor = page.next;
+            let now = self.base.now();
+            for (_, row) in page.items.into_iter().filter(|(_, row)| !row.is_expired(now)) {
+                let NamedRow::Keys(row) = row else { continue };
+                match *row.record {
+                    KeyRecord::Master(secret) => notes.master = Some((secret, row.written_at)),
+                    KeyRecord::Note(KeyNote::Watching) => notes.watching_since = Some(row.written_at),
+                    KeyRecord::Note(KeyNote::OldCaller(caller)) => {
+                        notes.old_callers.insert(caller, row.written_at);
+                    }
+                    KeyRecord::Note(KeyNote::Locked(replica)) => {
+                        notes.locked.insert(replica, row.written_at);
+                    }
+                    KeyRecord::Folder(_) => {}
+                }
+            }
+        }
+        Ok(notes)
+    }
+
+    pub(super) async fn write_note(
+        &self,
+        note: KeyNote,
+        valid_for: Option<Millis>,
+    ) -> Result<(), ServiceError> {
+        let command = Command::ChangeNamedRow(ChangeNamedRow {
+            id: id_of(&note),
+            change: NamedChange::Create(NewRow::key_note(note, valid_for)),
+        });
+        self.base.propose_internal(command).await.map(drop)
+    }
+}
