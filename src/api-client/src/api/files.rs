@@ -1,6 +1,6 @@
 //! Routes for stored files, their history and their chunks.
 
-use reqwest::header::{ACCEPT_ENCODING, HeaderValue, IF_MATCH, InvalidHeaderValue};
+use reqwest::header::{ACCEPT_ENCODING, HeaderName, HeaderValue, IF_MATCH, InvalidHeaderValue};
 use serde_json::Value;
 use zephyrfs_proto::coordinator::{
     DeletedFile, FileRecord, FileSummary, FindChunksRequest, FindChunksResponse, IssueTicketsRequest,
@@ -45,6 +45,9 @@ pub struct FolderQuery<'q> {
     pub with_sizes: bool,
     /// Count the copies of each file.
     pub with_copies: bool,
+    /// List one digest for each encrypted file instead of two: its hash ends after the id of its key, and its content id is a digest
+    /// of both values. Release 0.19 ignores this.
+    pub short_seals: bool,
 }
 
 /// A list that [`Api::forward_page`] can read.
@@ -144,6 +147,13 @@ impl Api {
         // A mirror reads all pages, often over a home line. For other callers, compression would only cost time.
         if query.with_copies {
             request = request.header(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+        }
+        // Release 0.19 ignores this header, so no fallback is needed.
+        if query.short_seals {
+            request = request.header(
+                HeaderName::from_static("prefer"),
+                HeaderValue::from_static("short-seals"),
+            );
         }
         if !query.delimiter.is_empty() {
             request = request.query("delimiter", query.delimiter);

@@ -1,11 +1,12 @@
 //! Routes for folders and the history of files. Older servers would ignore a moment as a parameter of their routes.
 
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn;
 use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_core::row::is_encrypted;
 use zephyrfs_proto::coordinator::{
-    GetFileInfoResponse, GetFileVersionRequest, ListFolderRequest, ListFolderResponse,
+    FolderEntry, GetFileInfoResponse, GetFileVersionRequest, ListFolderRequest, ListFolderResponse,
 };
 use zephyrfs_service::{Limits, PageQuery};
 
@@ -71,11 +72,42 @@ async fn list(
     State(state): State<RestState>,
     Query(request): Query<ListFolderRequest>,
     ReadContext(context): ReadContext,
+    headers: HeaderMap,
 ) -> ApiResult<ListFolderResponse> {
-    respond(
-        state.service.files.list_folder(request, context).await,
-        Convert::convert,
-    )
+    let listed = state.service.files.list_folder(request, context).await;
+    respond(listed, |page| {
+        let mut response = ListFolderResponse::convert(page);
+        if prefers_short_seals(&headers) {
+            response.items.iter_mut().for_each(shorten_seal);
+        }
+        response
+    })
+}
+
+fn prefers_short_seals(headers: &HeaderMap) -> bool {
+    let values = headers.get_all("prefer").iter();
+    let texts = values.filter_map(|value| value.to_str().ok());
+    texts
+        .flat_map(|text| text.split(','))
+        .any(|preference| preference.trim().eq_ignore_ascii_case("short-seals"))
+}
+
+/// Replaces the seal and the content id of an encrypted file by one digest, because neither can be compressed.
+///
+/// The seal alone would not do: its author chooses it, so it proves nothing about the chunks.
+fn shorten_seal(entry: &mut FolderEntry) {
+    let Some(file) = entry.file.as_mut().filter(|file| is_encrypted(&file.file_hash)) else {
+        return;
+    };
+    let digest = blake3::Hasher::new()
+        .update(entry.content_id.as_bytes())
+        .update(file.file_hash.as_bytes())
+        .finalize();
+    entry.content_id = format!("sealed-{digest}");
+    let end_of_key_id = file.file_hash.match_indices('-').nth(1).map(|(dash, _)| dash);
+    if let Some(dash) = end_of_key_id {
+        file.file_hash.truncate(dash + 1);
+    }
 }
 
 impl FromQuery for GetFileVersionRequest {

@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use zephyrfs_api_client::ClientError;
 use zephyrfs_api_client::api::FolderQuery;
+use zephyrfs_cipher::key_id_of;
 use zephyrfs_proto::coordinator::{FileAttributes, FileSummary, FolderEntry};
 
 use super::local_files::{LocalFiles, LocalFolder};
@@ -58,6 +59,14 @@ fn digest(content_id: &str, hash: &str) -> blake3::Hash {
 /// Returns a digest that is equal for files with the same content in the same chunks.
 pub(super) fn content_of(file: &HashedFile) -> blake3::Hash {
     digest(&file.content_id(), &file.hash)
+}
+
+/// Like [`content_of`], for a listed file. With a short seal, the coordinator has computed the same digest.
+fn listed_content(file: &FileSummary, entry: &FolderEntry) -> blake3::Hash {
+    let shortened = key_id_of(&file.file_hash).and(entry.content_id.strip_prefix("sealed-"));
+    shortened
+        .and_then(|hex| blake3::Hash::from_hex(hex).ok())
+        .unwrap_or_else(|| digest(&entry.content_id, &file.file_hash))
 }
 
 impl Healthy {
@@ -141,6 +150,7 @@ impl<'c> Comparing<'c> {
         let query = FolderQuery {
             prefix: &folder.prefix,
             with_copies: true,
+            short_seals: true,
             ..FolderQuery::default()
         };
         transfer.browse(query, sort).await?;
@@ -254,7 +264,8 @@ impl<'c> Comparing<'c> {
         stored.files += usize::from(Kind::of(file.attributes.as_ref()) != Kind::Folder);
         let key = self.stored_keys.add(&file);
         let size = file.file_size.unsigned_abs();
-        if self.result.private_content.add_stored(&file) {
+        let content = listed_content(&file, entry);
+        if self.result.private_content.add_stored(&file, content) {
             self.stored_keys.add_private(size, key.clone());
         }
         stored.double_names.add(&file.file_id);
@@ -282,7 +293,7 @@ impl<'c> Comparing<'c> {
             };
             if !options.verify && entry.safe_copies as usize >= needed {
                 let healthy = Healthy {
-                    content: digest(&entry.content_id, &file.file_hash),
+                    content,
                     size,
                     key,
                     attributes: file.attributes,
@@ -298,7 +309,6 @@ impl<'c> Comparing<'c> {
                 .losses
                 .add_lost(&folder.prefix, &file.file_id, entry.since_millis);
             if is_users_file(&file.file_id) {
-                let content = digest(&entry.content_id, &file.file_hash);
                 stored.extra_contents.insert(file.file_id.clone(), content);
                 self.stored_keys.add_extra(size, key);
             }

@@ -3,8 +3,10 @@
 use std::collections::{HashMap, HashSet};
 
 use zephyrfs_api_client::{Api, ClientError};
+use zephyrfs_cipher::key_id_of;
 use zephyrfs_proto::coordinator::FileSummary;
 
+use super::mirror::content_of;
 use crate::catalog::rules::policies::PublicFolders;
 use crate::put::content::HashedFile;
 
@@ -13,9 +15,18 @@ use crate::put::content::HashedFile;
 pub(super) struct PrivateContent {
     /// `None` if no file can be public.
     folders: Option<PublicFolders>,
-    /// The id of a private file, by the digest of its hash.
+    /// The id of a private file, by its [`identity`].
     private: HashMap<blake3::Hash, String>,
     public: HashSet<blake3::Hash>,
+}
+
+/// Identifies content. A plain file has the same hash however it is cut. A seal depends on the chunks anyway, and the listing
+/// has only its start, so `content` stands for it. That is a digest as from [`content_of`].
+fn identity(hash: &str, content: blake3::Hash) -> blake3::Hash {
+    match key_id_of(hash) {
+        Some(_) => content,
+        None => blake3::hash(hash.as_bytes()),
+    }
 }
 
 impl PrivateContent {
@@ -27,11 +38,11 @@ impl PrivateContent {
     }
 
     /// Returns true if the file is private, while others can be public.
-    pub(super) fn add_stored(&mut self, file: &FileSummary) -> bool {
+    pub(super) fn add_stored(&mut self, file: &FileSummary, content: blake3::Hash) -> bool {
         let Some(folders) = self.folders.as_ref().filter(|_| file.file_size > 0) else {
             return false;
         };
-        let content = blake3::hash(file.file_hash.as_bytes());
+        let content = identity(&file.file_hash, content);
         let is_public = folders.publish(&file.file_id, &file.file_hash);
         if is_public {
             self.public.insert(content);
@@ -52,7 +63,7 @@ impl PrivateContent {
             return Ok(());
         }
         let all = std::iter::once(file).chain(variants);
-        let contents: Vec<_> = all.map(|file| blake3::hash(file.hash.as_bytes())).collect();
+        let contents: Vec<_> = all.map(|file| identity(&file.hash, content_of(file))).collect();
         let is_public_already = contents.iter().any(|content| self.public.contains(content));
         match contents.iter().find_map(|content| self.private.get(content)) {
             Some(private) if !is_public_already => Err(ClientError::Refused(format!(
