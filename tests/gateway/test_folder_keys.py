@@ -192,6 +192,37 @@ def test_copies_and_moves_to_another_top_level_folder_encrypt_again(shell):
         assert shell.file(f"put tree --id {name}/tree")["unchanged"] == 4
 
 
+@pytest.mark.parametrize(
+    ("path", "moved"), [("", ""), ("/file", "/file"), ("/dir/file", "/dir")], ids=["loose", "file", "folder"]
+)
+def test_history_follows_a_move_that_encrypts_again(shell, path, moved):
+    source, target = shell.a + path, shell.b + path
+    old = shell.write("file", os.urandom(1000))
+    shell.file(f"put file --id {source}")
+    time.sleep(0.1)
+    moment = datetime.now(UTC).isoformat().replace("+00:00", "Z")
+    time.sleep(0.1)
+    new = shell.write("file", os.urandom(1000))
+    shell.file(f"put file --id {source}")
+    assert shell.file(f"move -r {shell.a}{moved} {shell.b}{moved}")["sent"] > 0
+    assert shell.ids(shell.a) == []
+
+    [version] = shell.file(f"list --deleted {target}")["items"]
+    assert version["earlier_id"] == source
+    assert shell.read(f"{target} --at {moment}") == old
+    if moved != path:
+        assert shell.fetch(f"{shell.b}{moved} --at {moment}") == {"file": old}
+    newcomer = shell.limited_to(shell.b)
+    assert newcomer.read(target) == new
+    assert newcomer.file(f"list --deleted {target}")["items"] == []
+    newcomer.refusal(f"file get {target} --at {moment} --to -")
+
+    shell.file(f"restore {target} --version {version['version']}")
+    assert newcomer.read(target) == old
+    shell.network.command("file", "purge", target, "--yes")
+    assert shell.file(f"list --deleted {source}")["items"] == []
+
+
 def test_move_that_encrypts_again_keeps_its_guards(shell):
     content = shell.write("file", os.urandom(1000))
     shell.write("other", os.urandom(1000))

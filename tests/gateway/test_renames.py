@@ -25,10 +25,7 @@ def test_version_is_read_and_restored_under_the_new_name(user):
     assert (user.ids(), user.content("b")) == (["b"], b"first")
 
 
-def test_history_ends_at_a_name_that_the_caller_may_not_read(plain_network):
-    # A file that is encrypted again for another top-level folder leaves its history behind.
-    network, gateway = plain_network, plain_network.add_gateway()
-    user = User.new(network, gateway)
+def test_history_ends_at_a_name_that_the_caller_may_not_read(network, gateway, user):
     for content in (b"secret", b"cleaned"):
         user.put("given/a", content)
     [secret] = versions(user, "given/a")

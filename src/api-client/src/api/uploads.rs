@@ -9,7 +9,7 @@ use zephyrfs_proto::rest::{
     Success,
 };
 
-use super::{Api, ApiCall, Pages};
+use super::{Api, ApiCall, Pages, unencodable};
 use crate::{ClientError, Request, RetrySafety};
 
 /// The response to a request for several files, each of which has its own result.
@@ -84,6 +84,23 @@ impl Api {
     /// Copies, moves or joins files.
     pub fn compose(&self, composition: &ComposeFileRequest) -> ApiCall<'static, ComposeFileResponse> {
         self.post(&["compositions"], composition, self.new_key())
+    }
+
+    /// Makes a file of uploads that have the content of another file under a new key, and moves that file to it in the same step.
+    /// That file must still have the hash. This needs data version 17; release 0.19 would not move the file.
+    pub fn compose_moved(
+        &self,
+        composition: &ComposeFileRequest,
+        moved_from: &str,
+        moved_hash: &str,
+    ) -> ApiCall<'static, ComposeFileResponse> {
+        let request = Request::post(["compositions"], composition, self.new_key());
+        let request = request.map(|request| {
+            request
+                .query("moved_from", moved_from)
+                .query("moved_hash", moved_hash)
+        });
+        ApiCall::new(self, request.map_err(unencodable))
     }
 
     /// Registers a file whose chunks the caller sends to the nodes afterwards.

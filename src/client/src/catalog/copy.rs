@@ -446,7 +446,7 @@ impl Copying<'_> {
             Some(old) if skips_equal && (has_arrived || old.has_content_of(version)) => {
                 return Ok(Step::None(Outcome::Unchanged));
             }
-            // The move was interrupted before it deleted the source.
+            // An earlier copy has stored the content, so the move only ends the source.
             Some(_) if has_arrived => Outcome::Unchanged,
             Some(_) if !may_replace => return Err(exists(target)),
             Some(old) if old.has_content_of(version) => Outcome::Unchanged,

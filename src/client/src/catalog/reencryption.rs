@@ -2,6 +2,7 @@
 //!
 //! The coordinator refuses such a change only after all its other checks. So the guards of a copy or move have been applied by now.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -13,7 +14,7 @@ use zephyrfs_proto::coordinator::{FileRecord, WriteRules};
 use zephyrfs_proto::rest::{FileAction, FileChange, SoughtFile};
 use zephyrfs_runtime::panics::blocking;
 
-use super::batches::{ANY_NAME, change_files, find_first_files};
+use super::batches::find_first_files;
 use crate::content::budget::Budget;
 use crate::content::chunking::ChunkFormat;
 use crate::content::digests::{self, DIGESTS};
@@ -24,7 +25,7 @@ use crate::put::chunker::{Chunker, Schedule};
 use crate::put::content::HashedFile;
 use crate::put::options::StoreOptions;
 use crate::put::stream::{Condition, Ending, Segment, StreamSource, StreamWriter};
-use crate::put::writer::Writer;
+use crate::put::writer::{Origin, Writer};
 use crate::report::Outcome;
 use crate::transfer::Transfer;
 use crate::transfer::files::Files;
@@ -73,17 +74,38 @@ impl<'r> Reencryption<'r> {
         names: &str,
         results: &mut [Result<Outcome, ClientError>],
     ) {
+        let mut renamed: BTreeSet<&str> = BTreeSet::new();
+        for (change, result) in changes.iter().zip(results.iter()) {
+            if result.is_ok() {
+                renamed.extend(change.renamed_folder());
+            }
+        }
         let mut jobs = Vec::new();
         for (change, result) in changes.iter().zip(results) {
-            if needs_other_key(result) {
-                jobs.push(async move { *result = Box::pin(self.change(change, names)).await });
+            if !needs_other_key(result) {
+                continue;
+            }
+            match change.renamed_folder() {
+                // The first move of a folder records its rename, so its other moves wait until one has succeeded.
+                Some(folder) if !renamed.contains(folder) => {
+                    *result = Box::pin(self.change(change, names, Some(folder))).await;
+                    if result.is_ok() {
+                        renamed.insert(folder);
+                    }
+                }
+                _ => jobs.push(async move { *result = Box::pin(self.change(change, names, None)).await }),
             }
         }
         let running = stream::iter(jobs).buffer_unordered(MIB_AT_ONCE as usize);
         running.boxed().collect::<()>().await;
     }
 
-    async fn change(&self, change: &FileChange, names: &str) -> Result<Outcome, ClientError> {
+    async fn change(
+        &self,
+        change: &FileChange,
+        names: &str,
+        renamed_folder: Option<&str>,
+    ) -> Result<Outcome, ClientError> {
         let id = match change.action {
             FileAction::Restore => &change.file_id,
             _ => &change.source_id,
@@ -95,12 +117,21 @@ impl<'r> Reencryption<'r> {
             .free_mib
             .acquire_many(mib.clamp(1, MIB_AT_ONCE.into()) as u32);
         let memory = memory.await.map_err(|_closed| ClientError::Aborted)?;
-        let outcome = self.store(original, change, names).await?;
+        let is_move = change.action == FileAction::Move;
+        let origin = is_move.then(|| Origin {
+            id: id.clone(),
+            hash: hash.clone(),
+            renamed_folder: renamed_folder.map(str::to_owned),
+            allow_weaker_policy: change.allow_weaker_policy,
+        });
+        let stored = self.store(original, change, names, origin).await;
         drop(memory);
-        if change.action == FileAction::Move {
-            self.delete_source(change, hash).await?;
+        match stored {
+            Err(error) if is_move && error.status() == Some(StatusCode::PRECONDITION_FAILED) => {
+                Err(self.changed_source(id, &hash).await.unwrap_or(error))
+            }
+            stored => stored,
         }
-        Ok(outcome)
     }
 
     async fn open(&self, id: &str, version: &str) -> Result<Original, ClientError> {
@@ -154,6 +185,7 @@ impl<'r> Reencryption<'r> {
         original: Original,
         change: &FileChange,
         names: &str,
+        origin: Option<Origin>,
     ) -> Result<Outcome, ClientError> {
         let id = &change.file_id;
         let mut writer = self.writer(&original, id).await?;
@@ -163,6 +195,7 @@ impl<'r> Reencryption<'r> {
         };
         writer.rules = Some(rules.clone());
         writer.current_hash.clone_from(&change.replaces);
+        writer.origin = origin.map(Box::new);
         if original.layout.chunks.len() > 1 {
             writer.check(id, rules).await?;
             // The operator may have lowered the limit since the original was stored.
@@ -206,25 +239,14 @@ impl<'r> Reencryption<'r> {
         }
     }
 
-    /// Deletes the source of a move, unless it has other content by now.
-    async fn delete_source(&self, change: &FileChange, hash: String) -> Result<(), ClientError> {
-        let deletion = FileChange {
-            replaces: Some(hash),
-            ..FileChange::new(FileAction::Delete, &change.source_id)
-        };
-        match change_files(&self.transfer.api, vec![deletion], ANY_NAME)
-            .await
-            .pop()
-        {
-            Some(Err(error)) if error.status() == Some(StatusCode::PRECONDITION_FAILED) => {
-                Err(ClientError::Refused(format!(
-                    "{} changed while it was moved, so it stays; {} has its earlier content",
-                    change.source_id, change.file_id
-                )))
-            }
-            Some(Err(error)) if error.status() != Some(StatusCode::NOT_FOUND) => Err(error),
-            _ => Ok(()),
-        }
+    /// Explains the failed condition of a move, if it is that of the source. Callers would take it for that of the target.
+    async fn changed_source(&self, id: &str, hash: &str) -> Option<ClientError> {
+        let current = self.transfer.api.file_summary(id).await.ok()??;
+        (current.file_hash != hash).then(|| {
+            ClientError::Refused(format!(
+                "{id} changed while it was moved, so it stays; repeat the command"
+            ))
+        })
     }
 
     /// Returns true if a copy of the source would have this hash at the target. It reads the source, and stores nothing.

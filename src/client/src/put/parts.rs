@@ -135,6 +135,7 @@ impl<'w> Parts<'w> {
         let segment = self.begin(segment).await?;
         let earlier_chunks = self.parts.iter().flat_map(|part| &part.chunks);
         let all_chunks = earlier_chunks.chain(segment.file.chunks.iter());
+        let origin = self.writer.origin.as_deref();
         let request = ComposeFileRequest {
             part: match ending.product {
                 Product::File => String::new(),
@@ -147,6 +148,8 @@ impl<'w> Parts<'w> {
             merge_metadata: ending.merges_metadata,
             keep_attributes: !ending.replaces_attributes,
             rules: self.writer.rules_of_commit(),
+            renames_folder: origin.and_then(|origin| origin.renamed_folder.clone()),
+            allow_weaker_policy: origin.is_some_and(|origin| origin.allow_weaker_policy),
             ..join_request(self.writer, self.file_id, &self.parts)
         };
         let outcome = self.join(segment, request, true).await?;
@@ -191,6 +194,9 @@ impl<'w> Parts<'w> {
         is_last: bool,
     ) -> Result<Outcome, ClientError> {
         self.keep_alive(upload.send()).await??;
+        let writer = self.writer;
+        let api = &writer.transfer.api;
+        let origin = writer.origin.as_deref().filter(|_| is_last);
         let mut recommits = 0;
         loop {
             request.vouchers = upload.vouchers();
@@ -199,7 +205,11 @@ impl<'w> Parts<'w> {
                 receipts: upload.receipts(),
                 ..source(self.file_id, upload.plan.upload_id.clone())
             });
-            match self.writer.transfer.api.compose(&request).await {
+            let composing = match origin {
+                Some(origin) => api.compose_moved(&request, &origin.id, &origin.hash),
+                None => api.compose(&request),
+            };
+            match composing.await {
                 Err(error) if may_lack_copies(&error) && recommits < MAX_RECOMMITS => recommits += 1,
                 response => return Ok(Outcome::named(&response?.outcome)),
             }

@@ -19,6 +19,16 @@ use crate::transfer::files::Files;
 /// Content up to this size is hashed before the coordinator is asked anything, so that one request can check and begin it.
 pub const MAX_SMALL_FILE: u64 = 1 << 20;
 
+/// A stored file that a stream encrypts again under a new name. It is moved when the stream ends.
+pub(crate) struct Origin {
+    pub(crate) id: String,
+    /// The hash that it must still have.
+    pub(crate) hash: String,
+    /// The old prefix of the folder whose rename this move begins.
+    pub(crate) renamed_folder: Option<String>,
+    pub(crate) allow_weaker_policy: bool,
+}
+
 /// Writes the files of one call.
 pub(crate) struct Writer {
     pub(crate) transfer: Transfer,
@@ -32,6 +42,8 @@ pub(crate) struct Writer {
     pub(crate) current_hash: Option<String>,
     /// The content takes the place of stored content, so no quota applies. Only operators may say so.
     pub(crate) is_in_place: bool,
+    /// Only for the writer of one stream.
+    pub(crate) origin: Option<Box<Origin>>,
     /// Set by the first response of the coordinator. The size of a chunk is its stored size.
     limits: OnceLock<UploadLimits>,
     /// Nodes forward this writer's chunks, which they do only for a recorded upload.
@@ -77,6 +89,7 @@ impl Writer {
             rules: None,
             current_hash: None,
             is_in_place: false,
+            origin: None,
             limits: OnceLock::new(),
             forwards: AtomicBool::new(false),
             notices: Mutex::default(),

@@ -26,6 +26,8 @@ pub(super) struct Draft<'v> {
     pub(super) is_restore: bool,
     /// The content only gets encrypted, so neither a budget nor a demand for an own key applies.
     pub(super) is_in_place: bool,
+    /// A moved file that leaves its chunks behind. As with a deletion, no budget for history refuses its version.
+    pub(super) origin: Option<FileId>,
 }
 
 impl<'v> Draft<'v> {
@@ -37,6 +39,7 @@ impl<'v> Draft<'v> {
             others: Vec::new(),
             is_restore: false,
             is_in_place: false,
+            origin: None,
         }
     }
 
@@ -194,7 +197,11 @@ impl<'v> Draft<'v> {
             self.apply_policies(id);
         }
         if !self.is_restore && !self.is_in_place && before.policies.counts_history() {
-            budgets::check_writes(&changed, before, &self.view)?;
+            let mut written = changed;
+            if let Some(origin) = &self.origin {
+                written.retain(|id| id.public() != *origin);
+            }
+            budgets::check_writes(&written, before, &self.view)?;
         }
         let view = &self.view;
         let mut mutations = self.others;

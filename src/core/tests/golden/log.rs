@@ -289,6 +289,13 @@ golden!(restores_of_earlier_names, "restore_17", ComposeFile {
     },
 });
 
+golden!(moves_with_new_content, "origin_17", ComposeFile {
+    ComposeFile { .. } => ComposeFile {
+        origin: Some(Box::new(Source::new("c".into()))),
+        ..ComposeFile::new(vec![Source::new("a".into())], "b".into(), Millis::new(3))
+    },
+});
+
 golden!(commits_with_their_begin, "deferred_17", ComposeFile {
     ComposeFile { .. } => ComposeFile {
         deferred: Some(Box::new(BeginUpload {

@@ -21,6 +21,23 @@ const MAX_KEYS: usize = 100;
 /// Number of outer folders of a file whose owners are checked.
 const MAX_DEPTH: usize = 16;
 
+/// Checks that the caller may move, or else read, a file or a version.
+fn check_stored_source(file: &FileId, is_moved: bool, context: &RequestContext) -> Result<(), ServiceError> {
+    let scope = &context.scope;
+    let Some(identity) = scope.identity() else {
+        return Ok(());
+    };
+    let (verb, reach) = if is_moved {
+        ("move", identity.reach(Permission::DeleteFiles))
+    } else {
+        ("read", identity.reach_for(ChunkOperation::Read))
+    };
+    if !reach.is_some_and(|reach| reach != Reach::OwnNode && reach.includes(file.parts().0)) {
+        scope.forbid(format!("{} may not {verb} {}", identity.name, file.describe()))?;
+    }
+    Ok(())
+}
+
 impl Access {
     /// Returns the author for a command that changes `files`. The rules check it together with the change. While they must not
     /// refuse, it is checked here, except for files that `keeps` says the command leaves as they are.
@@ -61,16 +78,12 @@ impl Access {
                         .check_receipts(file, command.deferred.as_deref(), receipts, context)
                         .await?
                     || command.author == Author::Trusted;
-            } else if let Some(identity) = scope.identity() {
-                let (verb, reach) = if command.removes_sources {
-                    ("move", identity.reach(Permission::DeleteFiles))
-                } else {
-                    ("read", identity.reach_for(ChunkOperation::Read))
-                };
-                if !reach.is_some_and(|reach| reach != Reach::OwnNode && reach.includes(file.parts().0)) {
-                    scope.forbid(format!("{} may not {verb} {}", identity.name, file.describe()))?;
-                }
+            } else {
+                check_stored_source(file, command.removes_sources, context)?;
             }
+        }
+        if let Some(origin) = &command.origin {
+            check_stored_source(&origin.file, true, context)?;
         }
         Ok(())
     }

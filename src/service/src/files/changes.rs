@@ -382,7 +382,8 @@ impl Files {
                     renames_folder: folder,
                     ..wire::ComposeFileRequest::default()
                 };
-                self.prepare_composition(request, Some(known), context).await
+                self.prepare_composition(request, None, Some(known), context)
+                    .await
             }
         }
     }

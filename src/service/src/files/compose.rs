@@ -30,8 +30,22 @@ impl Files {
         request: wire::ComposeFileRequest,
         context: RequestContext,
     ) -> Result<At<FileOutcome>, ServiceError> {
+        self.compose_with_origin(request, None, context).await
+    }
+
+    /// Like [`Self::compose_file`]. An `origin` is a current file whose content the sources have under another key. It is moved to
+    /// the target. Only its id and its hash count.
+    ///
+    /// # Errors
+    /// As [`Self::compose_file`].
+    pub async fn compose_with_origin(
+        &self,
+        request: wire::ComposeFileRequest,
+        origin: Option<wire::FileSource>,
+        context: RequestContext,
+    ) -> Result<At<FileOutcome>, ServiceError> {
         let is_dry_run = request.dry_run;
-        let change = self.prepare_composition(request, None, &context).await?;
+        let change = self.prepare_composition(request, origin, None, &context).await?;
         let _turn = self.turns.take(0, &context).await?;
         if is_dry_run {
             return outcome_of(self.base.rehearse(change.command, &context).await?);
@@ -43,6 +57,7 @@ impl Files {
     pub(super) async fn prepare_composition(
         &self,
         mut request: wire::ComposeFileRequest,
+        origin: Option<wire::FileSource>,
         known: Option<&View>,
         context: &RequestContext,
     ) -> Result<Prepared, ServiceError> {
@@ -58,6 +73,10 @@ impl Files {
         let rules = request.rules.take();
         let deferred = request.deferred.take();
         let mut command = self.composition(request)?;
+        command.origin = origin
+            .map(|origin| self.origin_of_move(origin))
+            .transpose()?
+            .map(Box::new);
         command.deferred = self.deferred_begin(deferred, context).await?;
         let is_deferred = command.deferred.is_some();
         Box::pin(self.check_commit(&command.target, rules.as_ref(), is_deferred, context)).await?;
@@ -87,6 +106,7 @@ impl Files {
             .iter()
             .map(|source| source.file.clone())
             .filter(|file| command.removes_sources && file.is_current() && *file != command.target)
+            .chain(command.origin.iter().map(|origin| origin.file.clone()))
             .collect();
         if !allows_weaker_policy {
             self.check_protection(&moved, &target_file, known, context)
@@ -264,6 +284,22 @@ impl Files {
         })
     }
 
+    fn origin_of_move(&self, origin: wire::FileSource) -> Result<Source, ServiceError> {
+        if !self.base.has_version(Version::CLUSTER_KEYS) {
+            let reason = "moved_from needs data version 17; complete the upgrade of the cluster".to_owned();
+            return Err(ServiceError::ClusterRefused { reason });
+        }
+        let limits = &self.base.limits;
+        let file: FileId = id(&limits.for_files(), "moved_from", origin.file_id)?;
+        let hash = origin
+            .file_hash
+            .map(|text| plain_text("moved_hash", text, limits.max_id_length));
+        Ok(Source {
+            hash: hash.transpose()?.map(ContentHash::from),
+            ..Source::new(file)
+        })
+    }
+
     /// Checks the limits of a file before the command loads the chunks of all sources.
     async fn bound(&self, command: &mut ComposeFile, context: &RequestContext) -> Result<(), ServiceError> {
         let deferred = command.deferred.as_ref().map(|begin| &begin.registration);
@@ -299,15 +335,11 @@ impl Files {
 
 /// Returns the rename of a folder that a move begins; `None` unless one file leaves it and keeps its path below it.
 fn rename_of(old: &str, command: &ComposeFile) -> Option<FolderRename> {
-    let [Source { file, .. }] = &command.sources[..] else {
-        return None;
-    };
-    let path = file.as_str().strip_prefix(old)?;
+    let path = command.moved_file()?.as_str().strip_prefix(old)?;
     let new = command.target.as_str().strip_suffix(path)?;
-    let is_move = command.removes_sources && file.is_current() && command.target.is_current();
     let are_folders = old.ends_with('/') && new.ends_with('/');
     let is_nested = old.starts_with(new) || new.starts_with(old);
-    (is_move && are_folders && !is_nested).then(|| FolderRename {
+    (command.target.is_current() && are_folders && !is_nested).then(|| FolderRename {
         old: old.into(),
         new: new.into(),
     })
@@ -338,19 +370,24 @@ pub(super) fn with_metadata(digest: Fingerprinter, metadata: Option<&Metadata>) 
 
 fn fingerprint_of(command: &ComposeFile) -> Fingerprint {
     let hash = |digest: Fingerprinter, hash: &ContentHash| digest.text(hash.as_str());
-    Fingerprinter::of("compose_file")
+    let source = |digest: Fingerprinter, source: &Source| {
+        digest
+            .text(source.file.as_str())
+            .list(source.hash.as_slice(), hash)
+    };
+    let digest = Fingerprinter::of("compose_file")
         .text(command.target.as_str())
-        .list(&command.sources, |digest, source| {
-            digest
-                .text(source.file.as_str())
-                .list(source.hash.as_slice(), hash)
-        })
+        .list(&command.sources, source)
         .number(command.removes_sources.into())
         .number(command.copies.into())
         .list(command.hash.as_slice(), hash)
         .list(command.replaces.as_slice(), hash)
         .list(command.metadata.as_slice(), |digest, metadata| {
             with_metadata(digest, metadata.as_deref())
-        })
-        .finish()
+        });
+    // Without an origin, the fingerprint stays that of earlier releases.
+    match command.origin.as_deref() {
+        Some(origin) => source(digest, origin).finish(),
+        None => digest.finish(),
+    }
 }

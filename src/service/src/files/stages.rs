@@ -246,7 +246,7 @@ impl Files {
                 copies: 1,
                 ..wire::ComposeFileRequest::default()
             };
-            return Box::pin(self.prepare_composition(composition, known, context)).await;
+            return Box::pin(self.prepare_composition(composition, None, known, context)).await;
         }
         let author = self.access.author_for(&[&source], |_| false, context).await?;
         self.prepare_promotion((source, author), 1, request.replaces, &[], None, context)

@@ -6,8 +6,9 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_core::id::Stage;
 use zephyrfs_proto::coordinator::{
     AbortUploadRequest, BeginUploadsRequest, BeginUploadsResponse, CommitUploadsRequest,
-    CommitUploadsResponse, ComposeFileRequest, ComposeFileResponse, DeletedFile, PurgeVersionsRequest,
-    PurgeVersionsResponse, RestoreFileRequest, RestoreFileResponse, UploadLimits, UploadSummary,
+    CommitUploadsResponse, ComposeFileRequest, ComposeFileResponse, DeletedFile, FileSource,
+    PurgeVersionsRequest, PurgeVersionsResponse, RestoreFileRequest, RestoreFileResponse, UploadLimits,
+    UploadSummary,
 };
 use zephyrfs_service::{FileListQuery, FileResults, Limits, UploadFilter};
 
@@ -238,12 +239,34 @@ async fn purge(
     respond_or_reject(StatusCode::OK, purged, PurgeVersionsResponse::convert)
 }
 
+/// The file that a composition moves, although its content was uploaded again.
+struct Origin(Option<FileSource>);
+
+impl FromQuery for Origin {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        let file_hash = pairs.one("moved_hash")?;
+        match pairs.not_empty("moved_from")? {
+            Some(file_id) => Ok(Self(Some(FileSource {
+                file_id,
+                file_hash,
+                ..FileSource::default()
+            }))),
+            None if file_hash.is_some() => Err(ApiError::invalid("moved_hash: needs moved_from")),
+            None => Ok(Self(None)),
+        }
+    }
+}
+
 /// Copy, move or join files
 ///
 /// The change is atomic, and transfers no content. A file that it replaces or moves leaves a deleted version.
 #[utoipa::path(
     post, path = "/api/v1/compositions", operation_id = "compose_file", tag = "files",
-    params(IdempotencyParams),
+    params(
+        ("moved_from" = Option<FileId>, Query, description = "A file whose content the sources have under another key. It is moved to the target, and its history follows."),
+        ("moved_hash" = Option<String>, Query, description = "Compose only if that file has this hash."),
+        IdempotencyParams,
+    ),
     request_body = ComposeFileRequest,
     responses(
         (status = 200, description = "The target has the content of the sources.", body = ComposeFileResponse),
@@ -255,9 +278,14 @@ async fn purge(
 )]
 async fn compose(
     State(state): State<RestState>,
+    Query(origin): Query<Origin>,
     WriteContext(context): WriteContext,
     JsonBody(body): JsonBody<ComposeFileRequest>,
 ) -> ApiResult<ComposeFileResponse> {
-    let composed = state.service.files.compose_file(body, context).await;
+    let composed = state
+        .service
+        .files
+        .compose_with_origin(body, origin.0, context)
+        .await;
     respond_or_reject(StatusCode::OK, composed, ComposeFileResponse::convert)
 }

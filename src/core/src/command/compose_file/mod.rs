@@ -5,6 +5,7 @@ mod checks;
 mod deferred;
 mod folder_rename;
 mod keys;
+mod origin;
 mod steps;
 #[cfg(test)]
 mod tests;
@@ -68,6 +69,9 @@ pub struct ComposeFile {
     /// Begins one of the sources in the same decision.
     #[serde(default, rename = "deferred@17")]
     pub deferred: Option<Box<BeginUpload>>,
+    /// A current file whose content the sources have under another key. It is moved to the target, but supplies nothing.
+    #[serde(default, rename = "origin@17")]
+    pub origin: Option<Box<Source>>,
 }
 
 /// A source of a composition.
@@ -158,12 +162,13 @@ impl ComposeFile {
             restores_earlier_name: false,
             begins_rename: None,
             deferred: None,
+            origin: None,
         }
     }
 
     /// Returns the rows that the command needs.
     pub fn reads(&self) -> ReadSet {
-        let sources = self.sources.iter().map(|source| {
+        let sources = self.sources.iter().chain(self.origin.as_deref()).map(|source| {
             (
                 source.file.clone(),
                 source.bounds.map_or(usize::MAX, |(chunks, _)| chunks as usize),
@@ -198,6 +203,16 @@ impl ComposeFile {
         file.stage() == Stage::Deleted && (self.restores_earlier_name || file.public() == self.target)
     }
 
+    /// Returns the file that gets the name of the target, if this command moves exactly one.
+    pub fn moved_file(&self) -> Option<&FileId> {
+        let file = match (self.origin.as_deref(), &self.sources[..]) {
+            (Some(origin), _) => &origin.file,
+            (None, [only]) if self.removes_sources => &only.file,
+            (None, _) => return None,
+        };
+        (file.is_current() && *file != self.target).then_some(file)
+    }
+
     pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
         if self.deferred.is_none() && self.vouched.is_empty() {
             return self.compose(id, view, context);
@@ -224,6 +239,7 @@ impl ComposeFile {
         let (target, known) = (&self.target, view.files.get(&self.target));
         self.check(&rows, view, context)?;
         let mut row = self.joined(&rows)?;
+        self.check_origin(&row, view, context)?;
         row.provenance.is_uploaded = context.keeps_uploads_longer() && self.has_uploaded_source(&rows);
         if target.is_current() && context.records_attributes() {
             self.settle_attributes(&mut row, known);
@@ -284,6 +300,7 @@ impl ComposeFile {
         // First, so that each chunk of the sources has an heir.
         draft.put_file(target, row);
         self.end_sources(id, &mut draft, context);
+        self.end_origin(id, &mut draft);
         if let Some(old) = known {
             draft.release(target, old, context.now);
         }
@@ -408,11 +425,8 @@ impl ComposeFile {
 
     /// Returns the earlier name, if this command moves one file.
     fn recorded_move(&self, context: &Context) -> Option<Box<MovedFrom>> {
-        let [Source { file, .. }] = &self.sources[..] else {
-            return None;
-        };
-        let is_move = self.removes_sources && file.is_current() && *file != self.target;
-        (is_move && context.records_renames()).then(|| {
+        let file = self.moved_file()?;
+        context.records_renames().then(|| {
             Box::new(MovedFrom {
                 id: file.clone(),
                 at: context.now,

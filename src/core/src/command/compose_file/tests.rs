@@ -297,3 +297,44 @@ fn move_records_the_earlier_name_from_data_version_17_on() {
         assert_eq!(earlier("copy"), None);
     }
 }
+
+#[test]
+fn move_with_new_content_links_both_names() {
+    let mut world = world_with(NewFile::new("a/f", ["c"]));
+    world.set_version(Version::RENAMES);
+    let part = FileId::from("b/f").part("1");
+    compose(&mut world, &["a/f"], part.as_str(), false).unwrap();
+    let moving = |source: &FileId, hash: Option<&str>| {
+        let origin = Source {
+            hash: hash.map(Into::into),
+            ..Source::new("a/f".into())
+        };
+        Command::ComposeFile(ComposeFile {
+            removes_sources: true,
+            copies: 1,
+            origin: Some(Box::new(origin)),
+            ..ComposeFile::new(
+                vec![Source::new(source.clone())],
+                "b/f".into(),
+                Millis::new(1_000),
+            )
+        })
+    };
+    let changed = world.apply(moving(&part, Some("other")));
+    assert!(
+        matches!(changed, Err(Rejection::FileChanged { .. })),
+        "{changed:?}"
+    );
+    let no_upload = world.apply(moving(&"a/f".into(), None));
+    assert!(
+        matches!(no_upload, Err(Rejection::CannotCompose { .. })),
+        "{no_upload:?}"
+    );
+
+    world.apply(moving(&part, None)).unwrap();
+    assert!(world.file("a/f").is_none());
+    let from = world.file("b/f").unwrap().provenance.moved_from.unwrap();
+    assert_eq!(from.id, FileId::from("a/f"));
+    let left = world.file(versions(&world)[0].as_str()).unwrap().provenance;
+    assert_eq!((left.fate, left.moved_to), (Fate::Moved, Some("b/f".into())));
+}
