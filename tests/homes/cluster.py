@@ -41,10 +41,28 @@ class Status:
         return self._answer("May fail")
 
 
-class Cluster:
-    """One replica on each host. `addresses_of` gives the addresses that a replica's name resolves to."""
+def forget_recovery_key(replica_directory):
+    config = replica_directory / "config.yaml"
+    text, setting = config.read_text(), "backup:\n  recovery_key_file: recovery.key\n"
+    assert setting in text, text
+    config.write_text(text.replace(setting, ""))
 
-    def __init__(self, *hosts, addresses_of=lambda host: [host.site.public_ip], env=None, timers=TIMERS, settings=None):
+
+class Cluster:
+    """One replica on each host. `addresses_of` gives the addresses that a replica's name resolves to.
+
+    With `encrypts=False`, the replicas do not use their recovery key. Clients of 0.19 need that.
+    """
+
+    def __init__(
+        self,
+        *hosts,
+        addresses_of=lambda host: [host.site.public_ip],
+        env=None,
+        timers=TIMERS,
+        settings=None,
+        encrypts=True,
+    ):
         self.host = hosts[0]
         self.internet = self.host.site.internet
         self.names = [self.internet.register_name(host.name, addresses_of(host)) for host in hosts]
@@ -63,6 +81,8 @@ class Cluster:
         options = [f"--set={key}={value}" for key, value in (timers | (settings or {})).items()]
         command = [BINARIES / "coordinator", *options]
         for host, name in zip(hosts, self.names, strict=True):
+            if not encrypts:
+                forget_recovery_key(self.directory / name)
             host.start("coordinator", command, env, cwd=self.directory / name)
         wait_for(lambda: self.run("node", "list", output="json", check=False), lambda text: "items" in text)
         # A new cluster of several replicas refuses this until it has raised its data version.

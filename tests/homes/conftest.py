@@ -27,6 +27,12 @@ def cluster(internet):
     return Cluster(Server(internet, "server"))
 
 
+@pytest.fixture
+def plain_cluster(internet):
+    """Like `cluster`, but it does not encrypt, so it accepts clients of 0.19."""
+    return Cluster(Server(internet, "server"), encrypts=False)
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item, call):
     report = yield

@@ -74,7 +74,8 @@ def test_closed_homes_store_repair_drain_and_read_while_a_relay_is_down(internet
     ana.assert_reads("notes", notes)
 
 
-def test_released_client_uses_a_sole_relay_and_status_depends_on_it(internet, cluster):
+def test_released_client_uses_a_sole_relay_and_status_depends_on_it(internet, plain_cluster):
+    cluster = plain_cluster
     relay = Gateway(cluster, cluster.host, "relay")
     relayed_volunteers(cluster, "ben", "cat", "dan")
     ana = User(cluster, at_home(internet, "ana"), RELEASE_0_19)

@@ -45,7 +45,7 @@ def test_drain_works_among_homes_with_equal_lan_addresses_and_no_hairpin_nat(clu
 
 
 def test_client_without_ipv6_reads_from_dual_stack_nodes(internet):
-    cluster = Cluster(Server(internet, "server"), addresses_of=lambda host: [host.ipv6, host.ip])
+    cluster = Cluster(Server(internet, "server"), addresses_of=lambda host: [host.ipv6, host.ip], encrypts=False)
     hosts = [at_home(internet, name, ipv6=True) for name in ("ben", "cat", "dan")]
     for host in hosts:
         host.site.forward(host, NODE_PORT)

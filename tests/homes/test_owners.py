@@ -51,7 +51,8 @@ def test_limits_apply_to_the_line_but_not_to_the_lan(internet, cluster):
     assert status(ben)["month"]["sent"] - counted < 500_000
 
 
-def test_released_client_leaves_a_node_that_is_short_of_traffic(internet, cluster):
+def test_released_client_leaves_a_node_that_is_short_of_traffic(internet, plain_cluster):
+    cluster = plain_cluster
     open_volunteers(cluster, "cat", "dan")
     ben = volunteer_with(cluster, "ben", "--monthly-traffic=10MB")
     files = random_files(count=8, size=300_000)

@@ -12,7 +12,8 @@ FILE_SIZE = 1_000_000
 def test_conversion_costs_what_its_dry_run_says_and_all_clients_read_through_a_relay(internet):
     relay = Server(internet, "relay")
     settings = {"coordinator.gc_grace": "1s"}
-    cluster = Cluster(Server(internet, "server"), env={"GRPC_RELAYS": f"{relay.ip}:{RELAY_PORT}"}, settings=settings)
+    env = {"GRPC_RELAYS": f"{relay.ip}:{RELAY_PORT}"}
+    cluster = Cluster(Server(internet, "server"), env=env, settings=settings, encrypts=False)
     Gateway(cluster, relay, "relay")
     nodes = [*open_volunteers(cluster, "ben", "cat"), *relayed_volunteers(cluster, "dan", "eve")]
     files, size = random_files(FILES, FILE_SIZE), FILES * FILE_SIZE

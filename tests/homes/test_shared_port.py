@@ -36,7 +36,8 @@ def test_nodes_behind_one_port_are_separate_machines_that_store_repair_and_drain
     ana.assert_reads("photos", photos)
 
 
-def test_programs_of_0_19_keep_working_when_their_relay_is_upgraded(internet, cluster):
+def test_programs_of_0_19_keep_working_when_their_relay_is_upgraded(internet, plain_cluster):
+    cluster = plain_cluster
     relay = Gateway(cluster, cluster.host, "relay", binaries=RELEASE_0_19)
     old = [Node(cluster, at_home(internet, name), binaries=RELEASE_0_19) for name in ("ben", "cat")]
     nodes = [*old, *relayed_volunteers(cluster, "dan")]
