@@ -234,6 +234,18 @@ def test_renamed_top_level_folder_transfers_nothing(network, s3, web, bucket):
     assert key_id(network, f"{bucket}/a") == key_id(network, f"{bucket}/b") != key_id(network, f"{name}/a")
 
 
+def test_rename_whose_later_batch_exceeds_a_quota_leaves_the_keys_with_the_folder(network, web, user):
+    name, content = uuid.uuid4().hex, os.urandom(700_000)
+    for path in ("a", "b"):
+        user.put(path, content)
+    network.command("policy", "set", f"{name}/", "--quota=1MiB")
+    first, second = ({"action": "move", "id": user.folder + path, "to": f"{name}/{path}"} for path in ("a", "b"))
+    assert change(web, {**first, "renames_folder": user.folder}) == [204]
+    assert change(web, second) != [204]
+    assert key_id(network, f"{name}/a") != key_id(network, f"{user.folder}b")
+    assert user.content("b") == content
+
+
 def test_links_use_the_keys_of_their_author(network, user):
     content = os.urandom(1000)
     user.put("", b"")

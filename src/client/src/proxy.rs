@@ -229,7 +229,7 @@ impl Caller {
         budget: &Budget,
     ) -> Vec<Result<Outcome, ClientError>> {
         let transfer = Transfer::new(&self.files);
-        // The sizes are unknown here, so the coordinator judges the quota of each file by itself.
+        // Only a dry run needs the sizes. That before a handover of keys lists them itself.
         let plan = |change| Planned {
             change,
             size: 0,

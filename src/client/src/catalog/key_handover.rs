@@ -1,12 +1,16 @@
 //! Lets a top-level folder keep its keys when it is renamed, so that no content is transferred.
 
+use std::collections::HashSet;
+
 use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_cipher::key_folder_of;
-use zephyrfs_proto::rest::{FileChange, RenameKeysRequest};
+use zephyrfs_proto::rest::{FileAction, FileChange, RenameKeysRequest};
 
 use super::batches::send_changes;
 use super::dry_run::Planned;
+use super::listing::{Versions, When};
 use super::reencryption::needs_other_key;
+use crate::report::Outcome;
 use crate::transfer::Transfer;
 
 /// Returns the old and the new name if a change begins the rename of one top-level folder to another.
@@ -22,11 +26,24 @@ fn renamed_names(change: &FileChange) -> Option<RenameKeysRequest> {
     })
 }
 
+/// Returns the moves that must follow these to complete a rename. `entries` are those of the old folder.
+fn later_moves(rename: &RenameKeysRequest, first: &[FileChange], entries: &Versions) -> Vec<FileChange> {
+    let known: HashSet<&str> = first.iter().map(|change| change.source_id.as_str()).collect();
+    let allow_weaker_policy = first.iter().all(|change| change.allow_weaker_policy);
+    let move_of = |id: &String| FileChange {
+        source_id: id.clone(),
+        allow_weaker_policy,
+        ..FileChange::new(FileAction::Move, id.replacen(&rename.from, &rename.to, 1))
+    };
+    let others = entries.keys().filter(|id| !known.contains(id.as_str()));
+    others.map(move_of).collect()
+}
+
 impl Transfer {
     /// Hands over the keys of the top-level folders that these changes rename. Without that, their files are encrypted again.
     ///
-    /// It comes before the first move, because the new name must still be empty. And it comes after a dry run, because the users of the
-    /// old name could not read the files that stay there.
+    /// It comes before the first move, because the new name must still be empty. And it comes after a dry run of the whole folder, because
+    /// the users of the old name could not read the files that stay there.
     pub(crate) async fn hand_over_keys(&self, planned: &[Planned], names: &str) -> Result<(), ClientError> {
         if !self.files.may_get_keys() {
             return Ok(());
@@ -41,23 +58,49 @@ impl Transfer {
             }
         }
         for rename in renames {
-            let mut moves: Vec<&Planned> = planned.iter().collect();
-            moves.retain(|planned| key_folder_of(&planned.change.source_id) == rename.from);
-            if self.lack_only_keys(&moves, names).await {
+            let changes = planned.iter().map(|planned| &planned.change);
+            let moves = changes.filter(|change| key_folder_of(&change.source_id) == rename.from);
+            let moves: Vec<FileChange> = moves.cloned().collect();
+            if self.lacks_only_keys(&rename, moves, names).await? {
                 self.rename_keys(&rename).await?;
             }
         }
         Ok(())
     }
 
-    /// Returns true if the coordinator objects to some of the moves, and only because of their keys.
-    async fn lack_only_keys(&self, moves: &[&Planned], names: &str) -> bool {
-        let changes = moves.iter().map(|planned| planned.change.clone()).collect();
-        let answers = send_changes(&self.api, changes, names, true).await;
-        let lacks_keys = answers.iter().any(|answer| needs_other_key(&answer.outcome));
+    /// Returns true if the coordinator objects to the move of the whole folder, and only because of its keys.
+    ///
+    /// A caller may send its moves in several batches, and need not know their sizes. So this lists the folder itself.
+    async fn lacks_only_keys(
+        &self,
+        rename: &RenameKeysRequest,
+        mut moves: Vec<FileChange>,
+        names: &str,
+    ) -> Result<bool, ClientError> {
+        let mut answers = send_changes(&self.api, moves.clone(), names, true).await;
+        if !answers.iter().any(|answer| needs_other_key(&answer.outcome)) {
+            return Ok(false);
+        }
+        let prefix = format!("{}/", rename.from);
+        let entries = match self.folder_versions(&prefix, When::Now).await {
+            Ok(snapshot) => snapshot.versions,
+            // Such a caller could not hand over the keys either.
+            Err(error) if error.is_forbidden() => return Ok(false),
+            Err(error) => return Err(error),
+        };
+        let later = later_moves(rename, &moves, &entries);
+        answers.extend(send_changes(&self.api, later.clone(), names, true).await);
+        moves.extend(later);
+
         let rehearsal = Self::new(&self.files);
-        let mut answered = moves.iter().zip(answers);
-        lacks_keys && answered.all(|(planned, answer)| rehearsal.add_up(planned, answer).is_ok())
+        Ok(moves.into_iter().zip(answers).all(|(change, answer)| {
+            let planned = Planned {
+                size: entries.get(&change.source_id).map_or(0, |entry| entry.size),
+                change,
+                expected: Outcome::New,
+            };
+            rehearsal.add_up(&planned, answer).is_ok()
+        }))
     }
 
     async fn rename_keys(&self, rename: &RenameKeysRequest) -> Result<(), ClientError> {

@@ -120,8 +120,9 @@ function* batchesOf(entries, changeOf) {
  * @returns {Promise<(Refusal | undefined)[]>}
  */
 async function sendChanges(changes) {
-  // Encrypting a large file again takes longer than the usual timeout.
-  const options = changes.some(needsOtherKey) ? { signal: null } : {};
+  // Encrypting a large file again takes longer than the usual timeout. So does the check of a large folder before its rename.
+  const isSlow = changes.some((change) => needsOtherKey(change) || change.renames_folder);
+  const options = isSlow ? { signal: null } : {};
   /** @type {{results: {status: number, error?: string, for_people?: string}[]}} */
   const { results } = await call("POST", address("api/changes"), { changes }, options);
   return results.map((result, position) => {
