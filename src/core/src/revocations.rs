@@ -3,6 +3,7 @@
 //! A revocation deletes the row of a token or link. So a missing row counts as revoked, but only in a state that once had it.
 
 mod files;
+mod keys;
 mod protection;
 mod purges;
 mod retention;
@@ -40,6 +41,7 @@ pub struct Grants {
     nodes: BTreeMap<NodeId, DesiredState>,
     policies: Policies,
     files: files::Files,
+    keys: keys::Keys,
     versions: purges::Versions,
 }
 
@@ -53,6 +55,7 @@ impl Grants {
                 self.files.add_link(&id, &row);
                 self.named.insert(id, row);
             }
+            Row::Named(_, NamedRow::Keys(row)) => self.keys.add(row),
             Row::File(id, file) => {
                 self.files.add(&id, &file);
                 self.versions.add(&id, &file);
@@ -115,6 +118,7 @@ impl Revocations {
         }
         self.learn_credentials(backup, other);
         self.learn_removed_nodes(backup, other);
+        self.learn_replaced_keys(backup, other);
         if other.has_seen(backup.complete_until(), backup) {
             self.learn_retention(backup, other);
             self.learn_protection(backup, other);
