@@ -53,4 +53,4 @@ def test_encrypted_file_is_noticed_behind_pages_of_folders(network):
     network.command("file", "put", "vault", "--encryption-key=vault.key")
     command = [BINARIES / "coordinator", "file", "put", "plain", "--to=vault/", *network.operator]
     refused = subprocess.run(command, cwd=network.root, env=network.environment, capture_output=True, check=False)
-    assert b"not encrypted, unlike vault/secret" in refused.stderr
+    assert b"not encrypted with a key of your own, unlike vault/secret" in refused.stderr

@@ -205,7 +205,11 @@ async fn mirror_without_its_key_keeps_the_encrypted_files() {
     for paths in ["@d", "@d/tuesday --to d/", "@d/tuesday --id d/x", "@sub --to d/"] {
         let command = format!("file put {paths} --dry-run");
         network
-            .assert_says(&command, 2, &["not encrypted, unlike d/monday"])
+            .assert_says(
+                &command,
+                2,
+                &["not encrypted with a key of your own, unlike d/monday"],
+            )
             .await;
         network
             .assert_silent(&format!("{command} --allow-unencrypted"))

@@ -324,8 +324,8 @@ impl Copying<'_> {
             let is_plain = version.kind == Kind::File && own_key_id_of(&version.hash).is_none();
             if is_plain && policies.requires_encryption(&self.new_id(id)) {
                 return Err(ClientError::Refused(format!(
-                    "{id} is not encrypted, so the policy would refuse it at the target, and nothing was changed; \
-                     encrypt it first with `coordinator key rotate --include-plain`"
+                    "{id} is not encrypted with a key of your own, so the policy would refuse it at the target, and nothing \
+                     was changed; encrypt it first with `coordinator key rotate --include-plain`"
                 )));
             }
         }

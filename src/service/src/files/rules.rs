@@ -156,8 +156,8 @@ impl Files {
         };
         let Some(own) = rules.known_keys.first() else {
             let reason = format!(
-                "the new files are not encrypted, unlike {other}, so nothing was stored; add --encryption-key, or \
-                 --allow-unencrypted if that is intended"
+                "the new files are not encrypted with a key of your own, unlike {other}, so nothing was stored; add \
+                 --encryption-key, or --allow-unencrypted if that is intended"
             );
             return Err(ServiceError::OtherKey { reason });
         };

@@ -66,8 +66,8 @@ impl Transfer {
         let id = &file.file_id;
         let Some(key) = self.files.keys.for_writing() else {
             return Err(ClientError::Refused(format!(
-                "the new files are not encrypted, unlike {id}, so nothing was stored; add --encryption-key, or \
-                 --allow-unencrypted if that is intended"
+                "the new files are not encrypted with a key of your own, unlike {id}, so nothing was stored; add \
+                 --encryption-key, or --allow-unencrypted if that is intended"
             )));
         };
         let difference = format!(
