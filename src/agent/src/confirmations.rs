@@ -28,6 +28,8 @@ type Waiting = (ChunkChange, oneshot::Sender<Result<(), Unconfirmed>>);
 
 enum ChunkChange {
     Stored(wire::HeldChunk),
+    /// A client has sent it, and has asked for a voucher in vain.
+    Fresh(wire::HeldChunk),
     /// What is left after the node has lost a whole copy or a shard.
     Reduced(wire::HeldChunk),
     /// With the number of the registration during which it was stored, and the time.
@@ -97,6 +99,14 @@ impl Confirmations {
         self.report(ChunkChange::Stored(chunk)).await
     }
 
+    /// Like [`Self::confirm`], for a chunk whose upload the coordinator may not have recorded yet.
+    ///
+    /// # Errors
+    /// If the copy does not count.
+    pub async fn confirm_fresh(&self, chunk: wire::HeldChunk) -> Result<(), Unconfirmed> {
+        self.report(ChunkChange::Fresh(chunk)).await
+    }
+
     /// Waits until the coordinator has recorded what is left of a chunk, after the node has lost its whole copy or its shard. Like a
     /// removal, this outdates earlier reports.
     ///
@@ -107,7 +117,7 @@ impl Confirmations {
     }
 
     /// Reports a chunk for which a client has a voucher, in case that never commits. Returns a future of the result once the
-    /// report has its place among the others.
+    /// report has its place among the others. The result is [`Unconfirmed::Rejected`] if the node has registered again.
     pub async fn follow_voucher(
         &self,
         chunk: wire::HeldChunk,
@@ -192,15 +202,20 @@ async fn answer(
             .all(|(change, _)| matches!(change, ChunkChange::Vouched(..) | ChunkChange::Flush)),
         ..Default::default()
     };
+    let is_current = |registration: u64| process.is_none_or(|process| process.registration() == registration);
     let mut latest = BTreeMap::new();
     for (change, _) in &batch {
         match change {
             ChunkChange::Stored(chunk) | ChunkChange::Reduced(chunk) => {
                 latest.insert(&chunk.chunk_id, Some(chunk));
             }
+            ChunkChange::Fresh(chunk) => {
+                report.vouched_ids.push(chunk.chunk_id.clone());
+                latest.insert(&chunk.chunk_id, Some(chunk));
+            }
             // Otherwise its disk may be gone. The inventory after a registration covers it.
             ChunkChange::Vouched(chunk, registration, _) => {
-                if process.is_none_or(|process| process.registration() == *registration) {
+                if is_current(*registration) {
                     if !report.has_vouched {
                         report.vouched_ids.push(chunk.chunk_id.clone());
                     }
@@ -235,7 +250,12 @@ async fn answer(
     for (change, result) in batch {
         // The client may be gone.
         let _received = result.send(match (&rejected, change) {
-            (Ok(rejected), ChunkChange::Stored(chunk)) if rejected.contains(&chunk.chunk_id) => {
+            (Ok(rejected), ChunkChange::Stored(chunk) | ChunkChange::Fresh(chunk))
+                if rejected.contains(&chunk.chunk_id) =>
+            {
+                Err(Unconfirmed::Rejected)
+            }
+            (Ok(_), ChunkChange::Vouched(_, registration, _)) if !is_current(registration) => {
                 Err(Unconfirmed::Rejected)
             }
             (Ok(_), _) => Ok(()),

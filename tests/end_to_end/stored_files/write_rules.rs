@@ -95,7 +95,16 @@ async fn rules_hold_at_the_commit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn chunk_of_an_abandoned_deferred_upload_is_collected_without_approval() {
-    let network = StorageNetwork::start(2).await;
+    abandon_deferred_upload(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chunk_of_a_deferred_upload_is_not_unknown_after_its_node_was_killed() {
+    abandon_deferred_upload(true).await;
+}
+
+async fn abandon_deferred_upload(kills_nodes: bool) {
+    let mut network = StorageNetwork::start(2).await;
     let rest = network.rest();
     let chunk = blake3::hash(b"hello").to_string();
     let upload =
@@ -114,9 +123,18 @@ async fn chunk_of_an_abandoned_deferred_upload_is_collected_without_approval() {
     );
     let put = network.http().put(&url).header("voucher", "wanted").body("hello");
     assert!(put.send().await.unwrap().headers().contains_key("voucher"));
+    if kills_nodes {
+        for store in &mut network.stores {
+            store.kill().await;
+            store.start_again().await;
+        }
+    }
     until_ok("the chunk is deleted", async || {
-        let status = network.http().head(&url).send().await.unwrap().status();
-        if status == 404 { Ok(()) } else { Err(status) }
+        let holder = network
+            .stores
+            .iter()
+            .find(|store| store.chunks().contains_key(&chunk));
+        holder.map_or(Ok(()), |store| Err(store.id().to_owned()))
     })
     .await;
     network.end().await;

@@ -11,6 +11,7 @@ mod error;
 mod file_system;
 mod identity;
 mod incoming;
+mod marks;
 mod mount;
 mod notes;
 mod pools;

@@ -14,6 +14,7 @@ use super::error::DiskError;
 use super::file_system::{FileSystem, Lock};
 use super::identity::Identity;
 use super::incoming::{INCOMING, Incoming};
+use super::marks::marked_by;
 use super::mount::Mount;
 
 /// Directory of damaged chunks.
@@ -420,7 +421,8 @@ impl Volume {
     fn prepare(&self) -> io::Result<()> {
         let [incoming, damaged, chunks] = [INCOMING, DAMAGED, "chunks"].map(|name| self.root.join(name));
         self.files.create_directory(&incoming)?;
-        for name in self.files.list(&incoming)? {
+        let names = self.files.list(&incoming)?;
+        for name in names.into_iter().filter(|name| marked_by(name).is_none()) {
             if let Err(error) = self.files.remove(&incoming.join(name)) {
                 tracing::debug!(%error, "Cannot delete an incomplete chunk");
             }

@@ -60,6 +60,8 @@ pub(crate) struct ReceivedChunk {
     pub(crate) id: CopyName,
     pub(crate) chunk: NewChunk,
     pub(crate) rest: Vec<Bytes>,
+    /// The chunk gets a mark before its name, so that no scan finds it without one.
+    pub(crate) is_fresh: bool,
 }
 
 /// A part of the maximum size, held until it is dropped.
@@ -469,6 +471,25 @@ impl Disks {
         Ok(chunks.into_iter().partition(|chunk| seen.insert(chunk.id)))
     }
 
+    /// Lists the chunks with the mark of a fresh one whose ids begin with this byte. A disk that cannot be read has none.
+    pub(crate) fn fresh_chunks(&self, prefix: u8) -> BTreeSet<ChunkId> {
+        let on_disk = |directory: &Arc<Directory>| {
+            let listed = directory.volume.fresh_chunks();
+            listed.inspect_err(|error| tracing::debug!(%error, "Cannot list the marks of fresh chunks"))
+        };
+        let all = self.current().filter_map(|directory| on_disk(directory).ok());
+        all.flatten().filter(|id| id.prefix() == prefix).collect()
+    }
+
+    /// Removes the mark of a fresh chunk. One that stays only causes another report with the next inventory.
+    pub(crate) fn remove_mark(&self, id: ChunkId) {
+        for directory in self.current() {
+            if let Err(error) = directory.volume.remove_mark(id) {
+                tracing::debug!(%error, chunk_id = %id, "Cannot remove the mark of a fresh chunk");
+            }
+        }
+    }
+
     /// Returns the usage of all usable disks; `None` before their chunks are counted.
     pub(crate) fn usage(&self) -> Option<DiskUsage> {
         let (mut chunks, mut used) = (0, 0);
@@ -544,18 +565,25 @@ impl NewChunk {
     pub(crate) fn finish(self, id: impl Into<CopyName>) -> Result<u64, DiskError> {
         let id = id.into();
         let none = SharedSync::default();
-        self.place(id, &none)?.finish(&none)
+        self.place(id, false, &none)?.finish(&none)
     }
 
-    fn place(self, id: CopyName, shared: &SharedSync) -> Result<PlacedChunk, DiskError> {
+    fn place(self, id: CopyName, is_fresh: bool, shared: &SharedSync) -> Result<PlacedChunk, DiskError> {
         let Self {
             directory,
             incoming,
             reservation,
         } = self;
         let size = incoming.size();
+        let mark = |()| {
+            if is_fresh {
+                directory.volume.mark_fresh(id.chunk)?;
+            }
+            Ok(())
+        };
         incoming
             .complete(id, shared)
+            .and_then(mark)
             .and_then(|()| reservation.release_after(|| directory.place(id, incoming)))
             .inspect_err(|error| directory.note_failed_write(error, size))?;
         Ok(PlacedChunk { directory, id, size })
@@ -584,15 +612,16 @@ impl NewFile for ReceivedChunk {
     }
 
     fn finish_all(chunks: Vec<Self>, syncs: &Syncs) -> Vec<Self::Output> {
-        let write = |Self { id, mut chunk, rest }| {
-            rest.iter().try_for_each(|part| chunk.write(part))?;
-            Ok((id, chunk))
+        let write = |mut received: Self| {
+            let chunk = &mut received.chunk;
+            received.rest.iter().try_for_each(|part| chunk.write(part))?;
+            Ok((received.id, received.chunk, received.is_fresh))
         };
         let written: Vec<_> = chunks.into_iter().map(write).collect();
         let content = syncs.sync();
         let placed: Vec<_> = written
             .into_iter()
-            .map(|written| written.and_then(|(id, chunk)| chunk.place(id, &content)))
+            .map(|written| written.and_then(|(id, chunk, is_fresh)| chunk.place(id, is_fresh, &content)))
             .collect();
         let names = syncs.sync();
         placed.into_iter().map(|placed| placed?.finish(&names)).collect()

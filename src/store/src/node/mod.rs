@@ -288,15 +288,18 @@ impl Node {
             id: id.into(),
             chunk,
             rest: vec![rest],
+            is_fresh: confirmation == Confirmation::Voucher,
         });
         let size = self.disks.unless_hung(Box::pin(finishing)).await???;
         self.metrics.received(size);
-        if confirmation == Confirmation::Voucher
-            && let Some(voucher) = self.vouch(id, size, registration).await
-        {
-            return Ok(Some(voucher));
+        let holding = Holding::whole(id, size);
+        match confirmation {
+            Confirmation::Report => self.report(holding).await.map(|()| None),
+            Confirmation::Voucher => match self.vouch(id, size, registration).await {
+                Some(voucher) => Ok(Some(voucher)),
+                None => self.report_fresh(holding).await.map(|()| None),
+            },
         }
-        self.report(Holding::whole(id, size)).await.map(|()| None)
     }
 
     /// Opens a chunk, and passes it to `begin` on the same thread; `None` if the node does not have it. The coordinator learns if
@@ -500,6 +503,13 @@ impl Storage for Node {
             .ok()?;
         // A disk has returned. Its chunks must not take twice the space until the scrub comes by.
         duplicates.iter().for_each(|chunk| self.suspect(chunk.id.chunk));
+        // The marks are read after the chunks, so that no fresh chunk escapes.
+        if !found.is_empty()
+            && let Err(error) = self.report_fresh_chunks(prefix).await
+        {
+            tracing::debug!(%error, "The inventory waits for the reports of fresh chunks");
+            return None;
+        }
         // Otherwise the coordinator would take the chunks on a faulty disk for lost, or a part of a returned disk for all of it.
         if self.disks.fault().is_some() != self.has_registered_fault.load(Ordering::Relaxed) {
             return None;

@@ -24,6 +24,7 @@ fn receive(disks: &Arc<Disks>, count: u8) -> Vec<ReceivedChunk> {
         id: id_of(&content).into(),
         chunk: disks.begin(id_of(&content), Some(20)).unwrap(),
         rest: vec![content.into()],
+        is_fresh: false,
     };
     (0..count).map(content).map(receive).collect()
 }

@@ -159,10 +159,15 @@ impl<W: World> Story<'_, W> {
         if used.iter().sum::<u64>() > needed {
             let is_wasteful =
                 |chunk: &&&String| bytes_held(&nodes, chunk) > self.bytes_needed(fill, &nodes, chunk);
-            let example = chunks.iter().find(is_wasteful).map_or_else(
-                || "garbage".to_owned(),
-                |chunk| format!("{chunk} as {}", describe_copies(&nodes, chunk)),
-            );
+            let example = match chunks.iter().find(is_wasteful) {
+                Some(chunk) => {
+                    // The reason only helps the reader, so an error may take its place.
+                    let reason = self.ask(&["why", "chunk", chunk]).await;
+                    let reason = reason.map_or_else(|error| error.to_string(), |why| why.to_string());
+                    format!("{chunk} as {}: {reason}", describe_copies(&nodes, chunk))
+                }
+                None => "garbage".to_owned(),
+            };
             let details =
                 format!("{needed} bytes are needed, but the nodes use {used:?}, such as for {example}");
             return Property::Roomy.fails("the space does not return", details);
