@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::id::NodeId;
-use crate::placement::Candidate;
+use crate::placement::{Candidate, Purpose};
 use crate::units::ByteSize;
 
 /// Rebalancing starts when a node differs from the mean by more than this, in permille of its capacity.
@@ -18,6 +18,8 @@ pub struct Imbalance {
     /// Nodes above the mean, and those below it. A node leaves its side when it reaches the mean.
     fuller: Side,
     emptier: Side,
+    /// The distances are those from the limit for uploads instead, and every one of them matters.
+    opens_a_node: bool,
     has_moved: bool,
 }
 
@@ -67,27 +69,34 @@ impl Side {
         }
     }
 
-    /// Each move needs an outlier on at least one side.
-    fn takes_part(&self, id: &NodeId, other: &Self) -> bool {
+    /// Each move needs a node that is too far off on at least one side.
+    fn takes_part(&self, id: &NodeId, is_needed_by_other_side: bool) -> bool {
         self.nodes
             .get(id)
-            .is_some_and(|distance| other.outliers > 0 || distance.exceeds(STOP_AT))
+            .is_some_and(|distance| is_needed_by_other_side || distance.exceeds(STOP_AT))
     }
+}
+
+/// Returns true if copies may move to and from a node.
+fn is_in_service(node: &Candidate) -> bool {
+    node.unfit.is_none()
+        && !node.is_held
+        && !node.is_contested
+        && !node.is_foreign
+        && node.capacity > ByteSize::ZERO
+}
+
+/// Returns the most that a node may use and still take uploads.
+fn upload_limit(node: &Candidate) -> u64 {
+    let limit = u128::from(node.capacity.get()) * u128::from(Purpose::New.limit_permille());
+    // A fraction of a u64 fits into a u64.
+    (limit.div_ceil(1_000) as u64).saturating_sub(1)
 }
 
 impl Imbalance {
     /// Compares the nodes in service. `rebalances` is true if rebalancing is already in progress.
     pub fn of<'a>(candidates: impl IntoIterator<Item = &'a Candidate>, rebalances: bool) -> Self {
-        let fit: Vec<&Candidate> = candidates
-            .into_iter()
-            .filter(|one| {
-                one.unfit.is_none()
-                    && !one.is_held
-                    && !one.is_contested
-                    && !one.is_foreign
-                    && one.capacity > ByteSize::ZERO
-            })
-            .collect();
+        let fit: Vec<&Candidate> = candidates.into_iter().filter(|one| is_in_service(one)).collect();
         let sum =
             |of: fn(&Candidate) -> ByteSize| -> f64 { fit.iter().map(|one| of(one).get() as f64).sum() };
         let mean = sum(|one| one.used) / sum(|one| one.capacity);
@@ -110,9 +119,37 @@ impl Imbalance {
         if is_due { imbalance } else { Self::default() }
     }
 
+    /// Returns the moves that let one more node take uploads, if fewer than `copies` do. Nodes near the mean can be on both sides
+    /// of that limit, so an even network may refuse uploads although it has room.
+    pub fn for_uploads<'a>(candidates: impl IntoIterator<Item = &'a Candidate>, copies: usize) -> Self {
+        let (full, open): (Vec<_>, Vec<_>) = candidates
+            .into_iter()
+            .filter(|one| is_in_service(one))
+            .partition(|one| one.used.get() > upload_limit(one));
+        let distance = |node: &Candidate| Distance {
+            bytes: node.used.get().abs_diff(upload_limit(node)),
+            capacity: node.capacity.get(),
+        };
+        let room = open.iter().map(|one| distance(one).bytes);
+        let room = room.fold(0, u64::saturating_add);
+        let nearest = full.into_iter().min_by_key(|one| distance(one).bytes);
+        let Some(giver) = nearest.filter(|one| open.len() < copies && distance(one).bytes <= room) else {
+            return Self::default();
+        };
+        let mut imbalance = Self {
+            opens_a_node: true,
+            ..Self::default()
+        };
+        imbalance.fuller.insert(&giver.id, distance(giver));
+        for taker in open {
+            imbalance.emptier.insert(&taker.id, distance(taker));
+        }
+        imbalance
+    }
+
     /// Returns true if no copies should move.
     pub fn is_even(&self) -> bool {
-        self.fuller.outliers + self.emptier.outliers == 0
+        !self.opens_a_node && self.fuller.outliers + self.emptier.outliers == 0
             || self.fuller.nodes.is_empty()
             || self.emptier.nodes.is_empty()
     }
@@ -128,17 +165,22 @@ impl Imbalance {
     }
 
     pub(super) fn can_give(&self, id: &NodeId) -> bool {
-        self.fuller.takes_part(id, &self.emptier)
+        self.fuller
+            .takes_part(id, self.opens_a_node || self.emptier.outliers > 0)
     }
 
     pub(super) fn can_take(&self, id: &NodeId) -> bool {
-        self.emptier.takes_part(id, &self.fuller)
+        self.emptier
+            .takes_part(id, self.opens_a_node || self.fuller.outliers > 0)
     }
 
-    /// Returns true if a move is needed, and leaves `from` at least as full as `to`. So no copy moves back.
+    /// Returns true if a move is needed, and leaves `from` at least as full as `to`, or `to` open for uploads. So no copy moves back.
     pub(super) fn allows(&self, from: &NodeId, to: &NodeId, size: ByteSize) -> bool {
         let pair = self.fuller.nodes.get(from).zip(self.emptier.nodes.get(to));
         pair.is_some_and(|(from, to)| {
+            if self.opens_a_node {
+                return size.get() <= to.bytes;
+            }
             (from.exceeds(STOP_AT) || to.exceeds(STOP_AT)) && from.after(size) + to.after(size) >= 0.0
         })
     }
@@ -212,6 +254,34 @@ mod tests {
         let mut foreign = node("foreign", 1_000, 0);
         foreign.is_foreign = true;
         assert!(Imbalance::of(&[foreign, node("a", 1_000, 800)], true).is_even());
+    }
+
+    #[test]
+    fn even_network_opens_the_nearest_full_node_for_uploads() {
+        let nodes = [
+            node("a", 1_000, 930),
+            node("b", 1_000, 905),
+            node("c", 1_000, 860),
+        ];
+        assert!(Imbalance::of(&nodes, false).is_even());
+        assert!(
+            Imbalance::for_uploads(&nodes, 1).is_even(),
+            "one open node is enough"
+        );
+
+        let mut imbalance = Imbalance::for_uploads(&nodes, 2);
+        let [b, c] = ["b".into(), "c".into()];
+        assert_eq!(Vec::from_iter(imbalance.givers()), [&b]);
+        assert!(
+            !imbalance.allows(&b, &c, ByteSize::new(40)),
+            "that would fill the taker"
+        );
+        assert!(imbalance.allows(&b, &c, ByteSize::new(6)));
+        imbalance.record_move(&b, &c, ByteSize::new(6));
+        assert!(imbalance.is_even());
+
+        let too_full = [node("a", 1_000, 950), node("c", 1_000, 860)];
+        assert!(Imbalance::for_uploads(&too_full, 2).is_even());
     }
 
     /// Makes all allowed moves of chunks of one size, and returns their bytes.

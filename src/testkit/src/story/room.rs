@@ -163,7 +163,8 @@ impl<W: World> Story<'_, W> {
                 Some(chunk) => {
                     // The reason only helps the reader, so an error may take its place.
                     let reason = self.ask(&["why", "chunk", chunk]).await;
-                    let reason = reason.map_or_else(|error| error.to_string(), |why| why.to_string());
+                    let reason =
+                        reason.map_or_else(|error| error.to_string(), |why| why["obstacles"].to_string());
                     format!("{chunk} as {}: {reason}", describe_copies(&nodes, chunk))
                 }
                 None => "garbage".to_owned(),

@@ -81,3 +81,21 @@ fn urgent_repair_leaves_a_node_room_to_split_its_whole_copies() {
     let report = play(&Plan::of_seed(269, &Kind::all(), EVENTS), None);
     assert_eq!(report.finding, None, "{:#?}", report.log);
 }
+
+#[test]
+fn conversion_goes_on_if_only_a_sleeper_spreads_the_whole_copies() {
+    let report = play(&Plan::of_seed(1045, &Kind::all(), EVENTS), None);
+    assert_eq!(report.finding, None);
+}
+
+#[test]
+fn repair_without_coding_leaves_room_for_a_later_conversion() {
+    let report = play(&Plan::of_seed(1877, &Kind::all(), EVENTS), None);
+    assert_eq!(report.finding, None);
+}
+
+#[test]
+fn rebalancing_gives_an_even_network_its_uploads_back() {
+    let report = play(&Plan::of_seed(953, &Kind::all(), EVENTS), None);
+    assert_eq!(report.finding, None);
+}

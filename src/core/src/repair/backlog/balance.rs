@@ -70,7 +70,13 @@ impl Balance {
         self.imbalance = if is_futile {
             Imbalance::default()
         } else {
-            Imbalance::of(&nodes.as_reported(), self.is_active)
+            let reported = nodes.as_reported();
+            let uneven = Imbalance::of(&reported, self.is_active);
+            if uneven.is_even() {
+                Imbalance::for_uploads(&reported, settings.wanted)
+            } else {
+                uneven
+            }
         };
         self.is_active = !self.imbalance.is_even();
         self.compared_at = now;

@@ -225,7 +225,10 @@ impl<N: NodeLookup> Planner<'_, N> {
         self.finding.summary.conversion_awaits_traffic |=
             matches!(obstacle, CodingObstacle::ShortOfTraffic(_));
         if !row.has_shards() {
-            return ControlFlow::Continue(());
+            return match obstacle {
+                CodingObstacle::Spread { .. } if !is_changing => self.thin_out((id, row), health, target),
+                _ => ControlFlow::Continue(()),
+            };
         }
         if is_changing
             || matches!(
@@ -249,6 +252,39 @@ impl<N: NodeLookup> Planner<'_, N> {
             self.revert(id, row, health, Purpose::Growth, is_changing)
         } else {
             ControlFlow::Break(None)
+        }
+    }
+
+    /// Gives up a whole copy that only keeps a conversion from spreading its shards.
+    ///
+    /// Two holders may share a failure domain because a node that sleeps has a copy in another one. No move improves that spread,
+    /// but the sleeper takes no shard.
+    fn thin_out<'a>(
+        &mut self,
+        (id, row): (&'a ChunkId, &'a ChunkRow),
+        health: &ChunkHealth,
+        target: Layout,
+    ) -> Step<'a> {
+        let RepairRound {
+            nodes,
+            topology,
+            placement,
+            coding,
+            now,
+            ..
+        } = *self.round;
+        let is_in_the_way = |holder: &&NodeId| {
+            let mut others = health.available.clone();
+            others.retain(|node| node != *holder);
+            let conversion =
+                coding.check_conversion((row, &others), target, (nodes, topology), placement, now);
+            row.strength_on(&others) >= target.strength && conversion.is_ok()
+        };
+        match health.available.iter().find(is_in_the_way) {
+            Some(holder) if self.admit_conversion((id, row), health, target) => {
+                ControlFlow::Break(self.give_up_whole_copy((id, row), health, target, holder))
+            }
+            _ => ControlFlow::Continue(()),
         }
     }
 
