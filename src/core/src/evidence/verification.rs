@@ -31,8 +31,10 @@ pub fn copies_to_verify<'a>(
     let holders = holders_to_verify(chunk, nodes).map(|id| (id, chunk.form_on(id)));
     let leaving = task.source.as_ref();
     if task.reason == TaskReason::Coding {
+        // Beside whole copies, further shards go together with the others, on the way back.
+        let has_whole = holders_to_verify(chunk, nodes).any(|id| chunk.form_on(id) == Form::Whole);
         let is_cut = leaving.is_some_and(|id| {
-            matches!(chunk.form_on(id), Form::Split(_)) || !chunk.further_on(id).is_empty()
+            matches!(chunk.form_on(id), Form::Split(_)) || !has_whole && !chunk.further_on(id).is_empty()
         });
         let asked = |form| match form {
             Form::Split(shard) if is_cut => Some(shard),

@@ -99,3 +99,9 @@ fn rebalancing_gives_an_even_network_its_uploads_back() {
     let report = play(&Plan::of_seed(953, &Kind::all(), EVENTS), None);
     assert_eq!(report.finding, None);
 }
+
+#[test]
+fn way_back_ends_although_a_node_returns_with_two_shards() {
+    let report = play(&Plan::of_seed(282, &Kind::all(), EVENTS), None);
+    assert_eq!(report.finding, None);
+}

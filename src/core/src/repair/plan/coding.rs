@@ -224,11 +224,13 @@ impl<N: NodeLookup> Planner<'_, N> {
         }
         self.finding.summary.conversion_awaits_traffic |=
             matches!(obstacle, CodingObstacle::ShortOfTraffic(_));
+        // A node that is gone may still have a shard.
+        let are_whole = copies_on(row, &health.available).all(|copy| copy.form == Form::Whole);
+        if are_whole && !is_changing && matches!(obstacle, CodingObstacle::Spread { .. }) {
+            return self.thin_out((id, row), health, target);
+        }
         if !row.has_shards() {
-            return match obstacle {
-                CodingObstacle::Spread { .. } if !is_changing => self.thin_out((id, row), health, target),
-                _ => ControlFlow::Continue(()),
-            };
+            return ControlFlow::Continue(());
         }
         if is_changing
             || matches!(
