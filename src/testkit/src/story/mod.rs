@@ -533,6 +533,12 @@ impl<W: World> Story<'_, W> {
             _ => {}
         }
         if !kind.is_instant() {
+            // Only a heartbeat can show the nodes the state that a rollback takes away.
+            let lasts = if kind == Kind::Rollback {
+                lasts.max(self.beat * 3)
+            } else {
+                lasts
+            };
             self.faults.push((Instant::now() + lasts, kind, node));
             self.faults.sort();
         }

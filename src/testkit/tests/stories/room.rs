@@ -105,3 +105,9 @@ fn way_back_ends_although_a_node_returns_with_two_shards() {
     let report = play(&Plan::of_seed(282, &Kind::all(), EVENTS), None);
     assert_eq!(report.finding, None);
 }
+
+#[test]
+fn repair_uses_a_replaced_false_shard_whose_report_was_lost() {
+    let report = play(&Plan::of_seed(589, &Kind::all(), EVENTS), None);
+    assert_eq!(report.finding, None);
+}

@@ -348,9 +348,15 @@ fn sources(to: &NodeId, row: &ChunkRow, task: &TaskRow, view: &View) -> Vec<Sour
     let further = shards
         .iter()
         .flat_map(|&id| row.further_on(id).iter().map(move |shard| (id, Some(shard))));
+    // Its node may have replaced a false shard, and the report may have been lost. The chunk's hash tells.
+    let refuted = row.replicas.iter().filter_map(|copy| match copy.form {
+        Form::Refuted(shard) if task.attempt > 1 => Some((&copy.node, Some(shard))),
+        _ => None,
+    });
     counted
         .map(|&id| (id, shard_on(id)))
         .chain(further)
+        .chain(refuted)
         .filter_map(|(id, shard)| source(id, shard, view))
         .collect()
 }
