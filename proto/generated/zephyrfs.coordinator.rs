@@ -2591,6 +2591,7 @@ pub struct NewUpload {
     pub allow_unencrypted: bool,
     /// For operators: the content is stored already, and is being encrypted in place. No quota or policy refuses the begin.
     #[prost(bool, tag = "13")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[serde(default)]
     pub in_place: bool,
 }

@@ -1,6 +1,6 @@
 //! Moves a file whose content was uploaded again, because its new name needs another key.
 //!
-//! The rules cannot compare that content. They need not: whoever may move a file may also replace it afterwards.
+//! The rules cannot compare that content. They need not: a caller who may move a file may also replace it afterwards.
 
 use super::ComposeFile;
 use crate::command::draft::Draft;
