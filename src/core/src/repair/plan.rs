@@ -166,14 +166,14 @@ impl Piece {
         Layout::new(1, self.data_shards().unwrap_or(1)).copy_size(chunk)
     }
 
-    /// Returns the free space that a node needs to take this piece. Room for a shard must remain, or the node could never split a
-    /// whole copy again. That also holds for a chunk without coding, because its policy can change.
+    /// Returns the free space that a node needs to take this piece. If the chunk is to have shards, room for one more must remain, or
+    /// the node could never split a whole copy again. The layout can change meanwhile, and two data shards are the largest.
     fn room(self, row: &ChunkRow, purpose: Purpose) -> ByteSize {
         match (self, purpose) {
             (Self::Shard(data), _) => Shard::room(data, row.size),
-            (Self::Whole | Self::Grown, Purpose::Repair) => row
-                .size
-                .plus(Shard::file_size(row.data_shards().max(2), row.size)),
+            (Self::Whole | Self::Grown, Purpose::Repair) if row.data_shards() > 1 => {
+                row.size.plus(Shard::file_size(2, row.size))
+            }
             _ => row.size,
         }
     }
