@@ -166,6 +166,12 @@ impl Piece {
         Layout::new(1, self.data_shards().unwrap_or(1)).copy_size(chunk)
     }
 
+    /// Returns the space that this piece takes on a disk.
+    fn file_size(self, chunk: ByteSize) -> ByteSize {
+        self.data_shards()
+            .map_or(chunk, |data| Shard::file_size(data, chunk))
+    }
+
     /// Returns the free space that a node needs to take this piece. If the chunk is to have shards, room for one more must remain, or
     /// the node could never split a whole copy again. The layout can change meanwhile, and two data shards are the largest.
     fn room(self, row: &ChunkRow, purpose: Purpose) -> ByteSize {

@@ -89,7 +89,7 @@ fn conversion_goes_on_if_only_a_sleeper_spreads_the_whole_copies() {
 }
 
 #[test]
-fn change_of_the_layout_leaves_room_to_split_the_whole_copies() {
+fn many_shards_at_once_leave_a_node_room_to_split_its_whole_copies() {
     let report = play(&Plan::of_seed(1877, &Kind::all(), EVENTS), None);
     assert_eq!(report.finding, None);
 }

@@ -209,7 +209,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         let now = self.round.now;
         let domain = self.round.topology.failure_domain(target);
         let promised = self.promised.to_mut().entry(target.clone()).or_default();
-        *promised = promised.plus(piece.size(row.size));
+        *promised = promised.plus(piece.file_size(row.size));
         self.memory.budget.spend(target, source.as_ref(), traffic, now);
         self.workload
             .count(target, domain, TaskKind::Replicate, reason, source.as_ref());
@@ -225,7 +225,7 @@ impl<N: NodeLookup> Planner<'_, N> {
         if !has_slots || !self.memory.budget.allows(target, source.as_ref(), reason, now) {
             self.memory.conversions.note_throttled(now);
         }
-        self.plan.promises.push(piece.size(row.size));
+        self.plan.promises.push(piece.file_size(row.size));
         self.plan.copies.push(CopyPlan {
             chunk: id.clone(),
             target: target.clone(),
