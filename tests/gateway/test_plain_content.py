@@ -245,7 +245,8 @@ def test_versions_from_before_a_rename_stay_with_its_keys_and_an_own_key_can_tak
     assert site.rotate() == (0, 0)
 
     network.command("key", "replace", "papers")
-    assert site.rotate() == (1, 2)
+    assert site.rotate("papers") == (1, 2)
+    assert site.rotate() == (0, 0)
     key_id = network.command("key", "export", "papers/file")["key_id"]
     assert len(network.command("key", "files", "drafts", f"--key-id={key_id}")["items"]) == 2
     assert site.get("papers/file", at=moment) == b"first"
@@ -255,3 +256,24 @@ def test_versions_from_before_a_rename_stay_with_its_keys_and_an_own_key_can_tak
     assert network.command("key", "rotate", "papers", "--encryption-key=own.key", "--include-plain")["files"] == 1
     read = ("file", "get", "papers/file", "--to=-", "--encryption-key=own.key")
     assert network.run("coordinator", *read, *network.operator) == "second"
+
+
+def test_rotation_returns_the_files_that_an_interrupted_rename_has_left(site):
+    network = site.network
+    site.begin()
+    site.put("drafts/file", b"left behind")
+
+    def post(role, route, body):
+        headers = {"Authorization": f"Bearer {network.token(*role.split())}"}
+        return requests.post(f"{network.endpoint}/api/v1/{route}", json=body, headers=headers, verify=network.ca)
+
+    def answer_to_user():
+        key_id = network.command("key", "export", "drafts/file")["key_id"]
+        sought = {"files": [{"file_id": "drafts/file", "key_id": key_id}]}
+        return post("client --prefix=drafts/", "file-keys", sought).json()["results"][0]
+
+    assert post("operator", "key-renames", {"from": "drafts", "to": "papers"}).ok
+    assert "finish that rename" in answer_to_user()["message"]
+    assert site.rotate("drafts") == (1, 0)
+    assert answer_to_user()["status"] == 200
+    assert site.get("drafts/file") == b"left behind"

@@ -37,11 +37,13 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) async fn find(api: &Api, path: &str, options: &RotateOptions) -> Result<Self, ClientError> {
         let mut plan = Self::default();
-        // In this order, a file that is replaced meanwhile is still found as a version.
-        for mut pages in [api.encryptable_files(path), api.encryptable_versions(path)] {
+        // In this order, a file that is replaced meanwhile is still found as a version. Versions from before a rename have the
+        // folder's keys under any other name.
+        for mut pages in [api.encryptable_files(path), api.encryptable_versions("")] {
             while let Some(mut page) = pages.next_page().await? {
-                page.items.retain(|file| is_within(&file.file_id, path));
-                plan.add_page(api, page.items, options).await?;
+                page.items
+                    .retain(|file| is_within(&file.file_id, path) || !file.key_id.is_empty());
+                plan.add_page(api, page.items, path, options).await?;
             }
         }
         Ok(plan)
@@ -55,6 +57,7 @@ impl Plan {
         &mut self,
         api: &Api,
         files: Vec<EncryptableFile>,
+        path: &str,
         options: &RotateOptions,
     ) -> Result<(), ClientError> {
         let encrypted = files.iter().filter(|file| !file.key_id.is_empty());
@@ -65,6 +68,9 @@ impl Plan {
         let new_keys = FetchedKeys::fetch(api, Vec::from_iter(sought)).await?;
 
         for (file, upload_to) in files.into_iter().zip(places) {
+            if !is_within(&file.file_id, path) && !is_within(&upload_to, path) {
+                continue;
+            }
             if file.key_id.is_empty() && file.is_plain_permitted && !options.include_plain {
                 self.settled.push((file, Ok(Outcome::Skipped)));
                 continue;
@@ -137,11 +143,12 @@ impl FetchedKeys {
     }
 
     /// Returns the id of a file under the name that owns its key. A version from before a rename must stay with the keys of the
-    /// renamed folder, because its old name may have another user by now.
+    /// renamed folder, because its old name may have another user by now. A current file that a rename has left behind gets the
+    /// key of its own name, so that its users can read it again.
     fn place_of(&self, file: &EncryptableFile) -> String {
         let name = key_folder_of(&file.file_id);
         match self.0.get(&Self::index(&file.file_id, &file.key_id)) {
-            Some(answer) if answer.key.is_some() && answer.folder != name => {
+            Some(answer) if answer.key.is_some() && answer.folder != name && !file.version.is_empty() => {
                 format!("{}{}", answer.folder, &file.file_id[name.len()..])
             }
             _ => file.file_id.clone(),

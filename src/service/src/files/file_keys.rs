@@ -108,7 +108,8 @@ impl Files {
         let found = found.ok_or_else(unknown)?;
         if !rights.cover_part_of(&found.folder) {
             let reason = format!(
-                "the key of this version of {file} belongs to a folder that these credentials do not cover"
+                "the key of {file} went with a rename of {name} to a folder that these credentials do not cover; ask an operator \
+                 to finish that rename by repeating it, or to rename the folder back"
             );
             return Err(forbidden(reason, context));
         }
