@@ -111,3 +111,9 @@ fn repair_uses_a_replaced_false_shard_whose_report_was_lost() {
     let report = play(&Plan::of_seed(589, &Kind::all(), EVENTS), None);
     assert_eq!(report.finding, None);
 }
+
+#[test]
+fn shard_replaces_a_whole_copy_in_a_crowded_zone_if_there_is_no_way_back() {
+    let report = play(&Plan::of_seed(1521, &Kind::all(), EVENTS), None);
+    assert_eq!(report.finding, None);
+}

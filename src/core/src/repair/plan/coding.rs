@@ -226,8 +226,17 @@ impl<N: NodeLookup> Planner<'_, N> {
             matches!(obstacle, CodingObstacle::ShortOfTraffic(_));
         // A node that is gone may still have a shard.
         let are_whole = copies_on(row, &health.available).all(|copy| copy.form == Form::Whole);
-        if are_whole && !is_changing && matches!(obstacle, CodingObstacle::Spread { .. }) {
-            return self.thin_out((id, row), health, target);
+        let is_crowded = !is_changing && matches!(obstacle, CodingObstacle::Spread { .. });
+        let has_no_way_back = || {
+            let lacking = whole_copies(id, row, health, Purpose::Growth);
+            !self.network().has_targets(&lacking, lacking.missing)
+        };
+        if is_crowded
+            && (are_whole || has_no_way_back())
+            && let Some(holder) = self.crowding_copy(row, health, target)
+            && self.admit_conversion((id, row), health, target)
+        {
+            return ControlFlow::Break(self.give_up_whole_copy((id, row), health, target, holder));
         }
         if !row.has_shards() {
             return ControlFlow::Continue(());
@@ -257,16 +266,15 @@ impl<N: NodeLookup> Planner<'_, N> {
         }
     }
 
-    /// Gives up a whole copy that only keeps a conversion from spreading its shards.
+    /// Returns the node of a whole copy that alone keeps a conversion from spreading its shards.
     ///
-    /// Two holders may share a failure domain because a node that sleeps has a copy in another one. No move improves that spread,
-    /// but the sleeper takes no shard.
-    fn thin_out<'a>(
-        &mut self,
-        (id, row): (&'a ChunkId, &'a ChunkRow),
-        health: &ChunkHealth,
+    /// No ordinary move helps there. The whole copies may be well spread because of a node that sleeps, which takes no shard.
+    fn crowding_copy<'h>(
+        &self,
+        row: &ChunkRow,
+        health: &'h ChunkHealth,
         target: Layout,
-    ) -> Step<'a> {
+    ) -> Option<&'h NodeId> {
         let RepairRound {
             nodes,
             topology,
@@ -275,19 +283,14 @@ impl<N: NodeLookup> Planner<'_, N> {
             now,
             ..
         } = *self.round;
-        let is_in_the_way = |holder: &&NodeId| {
+        health.available.iter().find(|holder| {
             let mut others = health.available.clone();
             others.retain(|node| node != *holder);
+            let can_go = row.strength_on(&others) >= target.strength || shard_helps(row, &others, target);
             let conversion =
                 coding.check_conversion((row, &others), target, (nodes, topology), placement, now);
-            row.strength_on(&others) >= target.strength && conversion.is_ok()
-        };
-        match health.available.iter().find(is_in_the_way) {
-            Some(holder) if self.admit_conversion((id, row), health, target) => {
-                ControlFlow::Break(self.give_up_whole_copy((id, row), health, target, holder))
-            }
-            _ => ControlFlow::Continue(()),
-        }
+            row.form_on(holder) == Form::Whole && can_go && conversion.is_ok()
+        })
     }
 
     /// Returns true if free space alone would end an obstacle.
