@@ -1,7 +1,7 @@
 //! The rules that the coordinator applies to a write, and begins that it defers until their commit.
 
 use serde_json::{Value, json};
-use zephyrfs_tests::{Rest, until_ok};
+use zephyrfs_tests::{Rest, TestStore, until, until_ok};
 
 use super::StorageNetwork;
 
@@ -110,9 +110,18 @@ async fn abandon_deferred_upload(kills_nodes: bool) {
     let upload =
         json!({"file_id": "f", "file_size": 5, "file_hash": chunk, "chunks": [{"hash": chunk, "size": 5}]});
     let request = json!({"upload": upload, "may_defer": true});
-    // Nodes give no vouchers during their first inventory, so the network stores a file first.
     network.create("first", 10);
     network.put("first", &[]).await;
+    // A node gives no vouchers until it has sent the inventory of its last registration.
+    let has_listed = |store: &TestStore| {
+        let log = store.log();
+        let last = |message| log.iter().rposition(|line| line.contains(message));
+        last("Inventory sent") > last("Registered")
+    };
+    until("the nodes have sent their inventories", async || {
+        network.stores.iter().all(has_listed).then_some(())
+    })
+    .await;
     let begun = rest.post("/api/v1/uploads/checked", &request).await.body["begun"].take();
     assert_eq!(begun["results"][0]["is_deferred"], true, "{begun}");
     assert_eq!(rest.get("/api/v1/uploads").await.body["items"], json!([]));
