@@ -146,6 +146,14 @@ impl PostgresEngine {
         };
         let outcomes = match outcome {
             Ok(outcomes) => outcomes,
+            // A thousand transactions would burden a database that may just have been too slow for one.
+            Err(error) if error.may_concern_one_command() && batch.len() > MAX_COMMANDS => {
+                let second = batch.split_off(batch.len() / 2);
+                for half in [batch, second] {
+                    Box::pin(self.execute_batch(half, Claim::new(&Arc::default()))).await;
+                }
+                return;
+            }
             // Retried alone, each command either succeeds or gets its own error.
             Err(error)
                 if error.may_concern_one_command()

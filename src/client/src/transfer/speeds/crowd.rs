@@ -14,8 +14,8 @@ const QUEUED: Duration = Duration::from_millis(300);
 /// Forwarding may end the queue, so a queue counts for this long.
 const REMEMBER_FOR: Duration = Duration::from_secs(30);
 
-/// Uploads come in bursts, so a shorter gap between them does not end a queue.
-const MAX_GAP: Duration = Duration::from_secs(1);
+/// Uploads come in bursts, and the plan of the next one may take seconds. So a shorter gap does not end a queue.
+pub(super) const MAX_GAP: Duration = Duration::from_secs(5);
 
 /// Without forwarding, the line would carry about this many times the bytes.
 const USUAL_COPIES: f64 = 3.0;

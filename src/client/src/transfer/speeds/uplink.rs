@@ -336,6 +336,7 @@ impl Drop for Forwarder<'_> {
 mod tests {
     use tokio::time::sleep;
 
+    use super::super::crowd::MAX_GAP;
     use super::{Duration, Forwarding, LARGE_CHUNK, Probe, REMEMBER_FOR, Uplink};
 
     const MB: u64 = 1_000_000;
@@ -389,8 +390,9 @@ mod tests {
             assert_eq!(uplink.wants_forwarding(size), expected, "{size} in {millis}");
             assert!(!uplink.wants_forwarding(1_000));
             drop(running);
+            sleep(Duration::from_secs(2)).await;
             assert_eq!(uplink.wants_forwarding(size), expected, "between two bursts");
-            sleep(Duration::from_secs(1)).await;
+            sleep(MAX_GAP).await;
             assert!(!uplink.wants_forwarding(size));
         }
     }
