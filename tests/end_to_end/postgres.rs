@@ -222,7 +222,7 @@ async fn read_only_database_is_blamed_and_first_tickets_are_issued() {
     .await;
     let sql = |statement| server.sql("frozen", statement).unwrap();
     until("the key is stored", async || {
-        (sql("SELECT count(*) FROM tokens") == "1").then_some(())
+        (sql("SELECT count(*) FROM tokens WHERE token_id LIKE 'key-%'") == "1").then_some(())
     })
     .await;
     sql("ALTER SYSTEM SET default_transaction_read_only = on");
