@@ -15,8 +15,6 @@ from lib.postgres import Postgres
 
 SUBFOLDERS = 625
 FILES = 16 * SUBFOLDERS
-# The leader's search for plain content reads all files, whatever the requests do.
-SURVEY = "WHERE file_id > $1 AND file_id >= $3  ORDER BY"
 
 
 class Site:
@@ -76,8 +74,7 @@ class Site:
         with self.log.open() as log:
             log.seek(start)
             entries = log.read().split("LOG:  ")
-        about_files = [entry for entry in entries if re.search(r"(FROM|INTO|UPDATE) files\b", entry)]
-        statements = sum(1 for entry in about_files if SURVEY not in entry)
+        statements = sum(1 for entry in entries if re.search(r"(FROM|INTO|UPDATE) files\b", entry))
         print(f"{calls} calls, {statements} statements")
         assert 0 < calls <= limit
         assert 0 < statements <= limit

@@ -53,10 +53,10 @@ def test_small_files_cross_a_slow_uplink_once(internet, cluster):
     ana = User(cluster, at_home(internet, "ana"))
     line = ana.host.site.line
     line.up_mbits = 8
-    notes = random_files(count=1_600, size=50_000)
+    notes = random_files(count=800, size=50_000)
     before = line.sent_bytes
     ana.put("notes", notes, "--durability=3")
-    ratio = (line.sent_bytes - before) / (80 * MB)
+    ratio = (line.sent_bytes - before) / (40 * MB)
     print(f"{ratio:.2f} bytes for each stored byte")
     # The first files go directly until the queue shows. Without forwarding, it is 3.2.
     assert ratio < 1.3
