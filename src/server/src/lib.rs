@@ -1,5 +1,5 @@
 //! What the servers of ZephyrFS have in common: the start of a [program], signals, background tasks, certificate reloading, an
-//! HTTP server that slow clients cannot exhaust, the check of [parameters], one format of logs, messages to systemd, and the generation of shell completions
+//! HTTP server that slow clients cannot exhaust, the check of [parameters], one format of logs, services of [systemd], and the generation of shell completions
 //! and man pages.
 //!
 //! Internal: any release may change this crate.
@@ -14,6 +14,7 @@ pub mod parameters;
 pub mod program;
 mod service_manager;
 mod signals;
+pub mod systemd;
 mod tasks;
 
 pub use certificates::CertificateReloader;
