@@ -30,7 +30,7 @@ impl TestAuthority {
     /// If a file cannot be written.
     #[allow(clippy::new_without_default, reason = "it writes files")]
     pub fn new() -> Self {
-        let authority = Authority::create("test", DAY).unwrap();
+        let authority = Authority::create("test").unwrap();
         let directory = TempDir::new().unwrap();
         fs::write(directory.path().join("ca.crt"), &authority.certificate).unwrap();
         Self { directory, authority }
@@ -54,7 +54,7 @@ impl TestAuthority {
             name: name.to_owned(),
             role: role.to_owned(),
             hosts: vec!["localhost".to_owned(), "127.0.0.1".to_owned()],
-            valid_for,
+            valid_for: Some(valid_for),
         };
         let Issued { certificate, key } = authority.issue(&request).unwrap();
         fs::write(self.path(&format!("{name}.key")), key).unwrap();

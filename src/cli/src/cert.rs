@@ -50,15 +50,15 @@ enum NewCertificate {
         /// Name of the CA
         #[arg(long, default_value = "ZephyrFS")]
         name: String,
-        /// Validity period; replace all certificates before it ends
-        #[arg(long, value_name = "DURATION", default_value = "3650d", value_parser = values::validity)]
-        valid_for: Duration,
+        /// Validity period [default: no end]
+        #[arg(long, value_name = "DURATION", value_parser = values::validity)]
+        valid_for: Option<Duration>,
     },
     /// Create the separate CA of the nodes that join with an invitation. Every replica needs both of its files
     NodeCa {
-        /// Validity period
-        #[arg(long, value_name = "DURATION", default_value = "3650d", value_parser = values::validity)]
-        valid_for: Duration,
+        /// Validity period [default: no end]
+        #[arg(long, value_name = "DURATION", value_parser = values::validity)]
+        valid_for: Option<Duration>,
     },
     /// Create a certificate for a replica
     Replica {
@@ -136,9 +136,9 @@ struct IssueArgs {
     /// Host name or IP address that others connect to; `*.DOMAIN` matches all names below a domain. Can be repeated
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
-    /// Validity period
-    #[arg(long, value_name = "DURATION", default_value = "365d", value_parser = values::validity)]
-    valid_for: Duration,
+    /// Validity period [default: as long as the CA]
+    #[arg(long, value_name = "DURATION", value_parser = values::validity)]
+    valid_for: Option<Duration>,
     /// Renew an existing certificate with this name. It keeps its role, prefixes and hosts unless you give others
     #[arg(long)]
     replace: bool,
@@ -201,12 +201,12 @@ fn create(dir: &Path, subject: NewCertificate, output: &mut Output<'_>) -> Resul
     } = match subject {
         NewCertificate::Ca { name, valid_for } => CertificateFiles {
             name: AUTHORITY.to_owned(),
-            issued: Authority::create(&name, valid_for),
+            issued: create_authority(&name, valid_for),
             replace: false,
         },
         NewCertificate::NodeCa { valid_for } => CertificateFiles {
             name: NODE_AUTHORITY.to_owned(),
-            issued: Authority::create(NODE_AUTHORITY_NAME, valid_for),
+            issued: create_authority(NODE_AUTHORITY_NAME, valid_for),
             replace: false,
         },
         NewCertificate::Replica { name, options } => {
@@ -254,6 +254,13 @@ fn create(dir: &Path, subject: NewCertificate, output: &mut Output<'_>) -> Resul
     }
     let [certificate, key] = files.map(|(path, ..)| path.display().to_string());
     output.text(&format!("Created {certificate} and {key}\n"))
+}
+
+fn create_authority(name: &str, valid_for: Option<Duration>) -> Result<Issued, TlsError> {
+    match valid_for {
+        Some(valid_for) => Authority::create_for(name, valid_for),
+        None => Authority::create(name),
+    }
 }
 
 /// A certificate and its key, before they are written.
@@ -339,7 +346,7 @@ fn issue(
         ))
     };
     let old = if replace && (certificate.exists() || key.exists()) {
-        Some(Request::renewing(&certificate, valid_for).map_err(cannot_renew)?)
+        Some(Request::renewing(&certificate).map_err(cannot_renew)?)
     } else {
         None
     };

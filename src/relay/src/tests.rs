@@ -48,7 +48,7 @@ fn certificates() -> Certificates {
         std::fs::write(folder.path().join(name), text).unwrap();
         folder.path().join(name)
     };
-    let ca = Authority::create("nodes", DAY).unwrap();
+    let ca = Authority::create("nodes").unwrap();
     let key = create_key().unwrap();
     let ca = NodeAuthority::load(&write("ca", &ca.certificate), &write("ca-key", &ca.key), &[]).unwrap();
     let certificate = write("own", &ca.issue("ben", &public_key(&key).unwrap(), DAY).unwrap());

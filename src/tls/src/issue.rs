@@ -25,6 +25,9 @@ use crate::subject::{ORGANIZATION_PREFIX, Subject};
 /// New certificates are valid from this long ago, because clocks differ.
 const CLOCK_TOLERANCE: Duration = Duration::from_hours(1);
 
+/// The last second of the year 9999, which RFC 5280 reserves for certificates without an end.
+const NO_END: Duration = Duration::from_secs(253_402_300_799);
+
 /// A certificate and its key, both in PEM format.
 pub struct Issued {
     /// The certificate.
@@ -42,16 +45,26 @@ pub struct Request {
     pub role: String,
     /// Host names and IP addresses at which the holder is reached.
     pub hosts: Vec<String>,
-    /// Time until it expires.
-    pub valid_for: Duration,
+    /// Time until it expires. Without one, it lasts as long as its CA.
+    pub valid_for: Option<Duration>,
 }
 
 impl Request {
-    /// Returns the request that renews the first certificate in a file.
+    /// Returns the request for a certificate that lasts as long as its CA.
+    pub fn new(name: &str, role: &str, hosts: Vec<String>) -> Self {
+        Self {
+            name: name.to_owned(),
+            role: role.to_owned(),
+            hosts,
+            valid_for: None,
+        }
+    }
+
+    /// Returns the request that renews the first certificate in a file, for as long as its CA lasts.
     ///
     /// # Errors
     /// If the file has no certificate with exactly one role.
-    pub fn renewing(path: &Path, valid_for: Duration) -> Result<Self, TlsError> {
+    pub fn renewing(path: &Path) -> Result<Self, TlsError> {
         let unusable = |reason: &dyn ToString| TlsError::Certificate {
             path: path.to_owned(),
             reason: reason.to_string(),
@@ -76,12 +89,7 @@ impl Request {
                 }
                 _ => None,
             });
-        Ok(Self {
-            name,
-            role,
-            hosts: hosts.collect(),
-            valid_for,
-        })
+        Ok(Self::new(&name, &role, hosts.collect()))
     }
 }
 
@@ -89,21 +97,30 @@ impl Request {
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
+    end: OffsetDateTime,
 }
 
 impl Authority {
-    /// Creates an authority.
+    /// Creates an authority without an end. Only a [successor](crate::succession) ends it.
     ///
     /// # Errors
     /// [`TlsError`].
-    pub fn create(name: &str, valid_for: Duration) -> Result<Issued, TlsError> {
+    pub fn create(name: &str) -> Result<Issued, TlsError> {
+        Self::create_for(name, Duration::MAX)
+    }
+
+    /// Creates an authority that expires.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn create_for(name: &str, valid_for: Duration) -> Result<Issued, TlsError> {
         let mut params = CertificateParams::new(Vec::new())?;
         params.distinguished_name = distinguished_name(name, None);
         // With a limit on the path, OpenSSL and Go would refuse the certificates of its successor.
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let now = OffsetDateTime::now_utc();
-        (params.not_before, params.not_after) = (now - CLOCK_TOLERANCE, now + valid_for);
+        (params.not_before, params.not_after) = (now - CLOCK_TOLERANCE, end_after(now, valid_for));
         let key = new_key()?;
         Ok(Issued {
             certificate: params.self_signed(&key)?.pem(),
@@ -122,7 +139,10 @@ impl Authority {
             )
         })?;
         let certificate = der(certificate)?;
+        let (_, parsed) = parse_x509_certificate(&certificate)
+            .map_err(|error| TlsError::Authority(format!("its certificate cannot be decoded: {error}")))?;
         Ok(Self {
+            end: parsed.validity().not_after.to_datetime(),
             issuer: Issuer::from_ca_cert_der(&certificate, key)?,
             certificate,
         })
@@ -134,7 +154,11 @@ impl Authority {
     /// [`TlsError`].
     pub fn issue(&self, request: &Request) -> Result<Issued, TlsError> {
         let now = OffsetDateTime::now_utc();
-        let issued = self.issue_between(request, now - CLOCK_TOLERANCE, now + request.valid_for)?;
+        let end = request.valid_for.map_or(self.end, |span| end_after(now, span));
+        if end < now {
+            return Err(TlsError::Authority(format!("it expired on {}", end.date())));
+        }
+        let issued = self.issue_between(request, now - CLOCK_TOLERANCE, end)?;
         self.verify(&der(&issued.certificate)?).map_err(|reason| {
             TlsError::Authority(format!(
                 "its certificates would be refused ({reason}). Check that the key belongs to the first certificate of the file. If \
@@ -182,7 +206,7 @@ impl Authority {
             name: "check".to_owned(),
             role: String::new(),
             hosts: Vec::new(),
-            valid_for: CLOCK_TOLERANCE,
+            valid_for: Some(CLOCK_TOLERANCE),
         })
         .map(drop)
     }
@@ -200,8 +224,10 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         // A short certificate must not look nearly expired from the start.
-        (params.not_before, params.not_after) =
-            (now - (CLOCK_TOLERANCE * 24).min(valid_for / 4), now + valid_for);
+        (params.not_before, params.not_after) = (
+            now - (CLOCK_TOLERANCE * 24).min(valid_for / 4),
+            end_after(now, valid_for),
+        );
         Ok(params
             .signed_by(&SubjectPublicKeyInfo::from_der(public_key)?, &self.issuer)?
             .pem())
@@ -252,6 +278,12 @@ pub fn is_host(text: &str) -> bool {
     rustls::pki_types::ServerName::try_from(text).is_ok()
 }
 
+/// Certificates cannot name a time after [`NO_END`].
+fn end_after(now: OffsetDateTime, valid_for: Duration) -> OffsetDateTime {
+    let latest = OffsetDateTime::UNIX_EPOCH + NO_END;
+    now + valid_for.min((latest - now).unsigned_abs())
+}
+
 fn der(pem: &str) -> Result<CertificateDer<'static>, TlsError> {
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes());
     certificate.map_err(|error| TlsError::Authority(format!("its certificate is not in PEM format: {error}")))
@@ -269,4 +301,44 @@ fn distinguished_name(name: &str, role: Option<&str>) -> DistinguishedName {
 /// Handshakes with keys of this kind are several times faster than with others.
 pub(crate) fn new_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::time::{Duration, SystemTime};
+
+    use super::{Authority, Issued, NO_END, Request, der};
+    use crate::Validity;
+
+    const DAY: Duration = Duration::from_hours(24);
+
+    fn validity(issued: &Issued) -> Validity {
+        Validity::of(Path::new(""), &[der(&issued.certificate).unwrap()]).unwrap()
+    }
+
+    fn issue(ca: &Issued, valid_for: Option<Duration>) -> Issued {
+        let mut request = Request::new("ana", "client", Vec::new());
+        request.valid_for = valid_for;
+        let authority = Authority::from_pem(&ca.certificate, &ca.key).unwrap();
+        authority.issue(&request).unwrap()
+    }
+
+    #[test]
+    fn certificates_have_no_end_by_default() {
+        let ca = Authority::create("test").unwrap();
+        for issued in [&ca, &issue(&ca, None), &issue(&ca, Some(Duration::MAX))] {
+            assert_eq!(validity(issued).end, SystemTime::UNIX_EPOCH + NO_END);
+            assert_eq!(validity(issued).warning("certificate"), None);
+        }
+    }
+
+    #[test]
+    fn certificate_ends_with_its_ca_unless_it_has_a_lifetime() {
+        let ca = Authority::create_for("test", 100 * DAY).unwrap();
+        assert_eq!(validity(&issue(&ca, None)).end, validity(&ca).end);
+
+        let end = validity(&issue(&ca, Some(2 * DAY))).end;
+        assert!((DAY..=2 * DAY).contains(&end.duration_since(SystemTime::now()).unwrap()));
+    }
 }

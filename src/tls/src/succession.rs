@@ -140,14 +140,14 @@ mod tests {
             name: "r".to_owned(),
             role: REPLICA.to_owned(),
             hosts: Vec::new(),
-            valid_for: DAY,
+            valid_for: Some(DAY),
         };
         signer(ca).issue(&request).unwrap()
     }
 
     #[test]
     fn key_of_a_replica_cannot_install_a_root() {
-        let [ca, rogue] = ["ca", "ca"].map(|name| Authority::create(name, DAY).unwrap());
+        let [ca, rogue] = ["ca", "ca"].map(|name| Authority::create(name).unwrap());
         let stolen = replica(&ca);
         let trust = Trust {
             listed: vec![der(&ca)],
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn node_that_missed_two_replacements_ends_with_the_newest_ca() {
         let [first, second, third, public] =
-            ["1", "2", "3", "p"].map(|name| Authority::create(name, DAY).unwrap());
+            ["1", "2", "3", "p"].map(|name| Authority::create(name).unwrap());
         let invited = Trust {
             listed: Vec::new(),
             pinned: vec![der(&first), der(&public)],

@@ -25,7 +25,7 @@ struct Files {
 
 impl Files {
     fn new(role: &'static str) -> Self {
-        Self::from(Authority::create("test", DAY).unwrap(), role)
+        Self::from(Authority::create_for("test", DAY).unwrap(), role)
     }
 
     fn from(ca: Issued, role: &'static str) -> Self {
@@ -63,7 +63,7 @@ impl Files {
             name: "a".to_owned(),
             role: role.to_owned(),
             hosts: vec![host.to_owned()],
-            valid_for: DAY,
+            valid_for: Some(DAY),
         };
         let Issued { certificate, key } = authority.issue_between(&request, begin, end).unwrap();
         self.write("a.crt", &certificate);
@@ -375,7 +375,7 @@ fn certificate_is_issued_only_for_names_of_hosts() {
             name: "a".to_owned(),
             role: "replica".to_owned(),
             hosts: vec![host.to_owned()],
-            valid_for: DAY,
+            valid_for: Some(DAY),
         })
     };
     for host in ["c1", "c1.example", "*.peers.svc", "10.0.0.1", "::1"] {
@@ -412,7 +412,7 @@ async fn open_connection_ends_with_the_validity_of_its_certificate() {
                     certificates.revoke([stream.client().certificate().unwrap().serial.clone()].into())
                 }
                 "UnknownIssuer" => {
-                    files.write("ca.crt", &Authority::create("new", DAY).unwrap().certificate);
+                    files.write("ca.crt", &Authority::create_for("new", DAY).unwrap().certificate);
                     assert!(matches!(certificates.reload(), NewFiles::InUse));
                 }
                 _ => {}
@@ -482,12 +482,12 @@ async fn concatenated_authorities_are_all_trusted() {
 
 #[test]
 fn authority_with_another_key_issues_nothing() {
-    let [one, other] = [(); 2].map(|()| Authority::create("test", DAY).unwrap());
+    let [one, other] = [(); 2].map(|()| Authority::create_for("test", DAY).unwrap());
     let request = Request {
         name: "a".to_owned(),
         role: "node".to_owned(),
         hosts: Vec::new(),
-        valid_for: DAY,
+        valid_for: Some(DAY),
     };
     let issued = Authority::from_pem(&one.certificate, &other.key)
         .unwrap()

@@ -1,7 +1,6 @@
 //! The policies that users with prefixes see, and may take along.
 
 use std::path::Path;
-use std::time::Duration;
 
 use zephyrfs_tls::Request;
 
@@ -83,12 +82,7 @@ async fn prefix_without_a_slash_covers_only_the_folder_or_the_file_of_that_name(
     // The coordinator does not trust that CA, so its own issues the same role.
     let role = "client:ana/,ana%01,dump/,dump%01";
     let certificate = Path::new(&directory).join("ana.crt");
-    assert_eq!(
-        Request::renewing(&certificate, Duration::from_secs(60))
-            .unwrap()
-            .role,
-        role
-    );
+    assert_eq!(Request::renewing(&certificate).unwrap().role, role);
     network.authority.issue("ana", role);
 
     let own = ["ana/diary", "dump"];

@@ -9,7 +9,7 @@ use zephyrfs_tls::succession::{is_signed_by, key_id};
 use zephyrfs_tls::{Authority, Issued, REPLICA, Subject, from_pem, read_certificates, to_pem};
 
 use super::dependents::{describe, refuse_unless_forced};
-use super::folder::{ClusterFolder, GATEWAY, OPERATOR, YEAR, local};
+use super::folder::{ClusterFolder, GATEWAY, OPERATOR, local};
 use super::layout::Layout;
 use crate::cert::{ENDORSEMENTS, NODE_AUTHORITY_NAME, cannot_write};
 use crate::display;
@@ -93,7 +93,7 @@ fn successor(folder: &ClusterFolder, files: &str, name: &str) -> Result<(Issued,
     old.check().map_err(local)?;
     // Some clients look for an issuer only by its name.
     let name = format!("{name} {}", humantime::format_rfc3339_millis(SystemTime::now()));
-    let new = Authority::create(&name, YEAR * 10).map_err(local)?;
+    let new = Authority::create(&name).map_err(local)?;
     let endorsement = old.endorse(&from_pem(&new.certificate).concat()).map_err(local)?;
     Ok((new, endorsement))
 }

@@ -3,7 +3,6 @@
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Args;
 use zephyrfs_client::{CredentialArgs, EncryptionKey, read_key};
@@ -16,7 +15,6 @@ use crate::cert::{Issuer, cannot_write};
 use crate::exit::CliError;
 use crate::output::Output;
 
-pub(super) const YEAR: Duration = Duration::from_hours(365 * 24);
 pub(super) const LAYOUT: &str = "ca/cluster.json";
 pub(super) const RECOVERY_KEY: &str = "ca/recovery.key";
 pub(super) const OPERATOR: &str = "operator";
@@ -179,14 +177,8 @@ impl ClusterFolder {
         SHARED.iter().try_for_each(|file| self.copy(file, name))
     }
 
-    /// It lasts as long as a CA, because it gives few rights, and only visitors would notice its end.
     pub(super) fn create_gateway_credential(&self) -> Result<(), CliError> {
-        let request = Request {
-            name: GATEWAY.to_owned(),
-            role: GATEWAY_CREDENTIAL.to_owned(),
-            hosts: Vec::new(),
-            valid_for: YEAR * 10,
-        };
+        let request = Request::new(GATEWAY, GATEWAY_CREDENTIAL, Vec::new());
         let issued = Issuer::in_directory(&self.path("ca"))?
             .issue(&request)
             .map_err(local)?;
@@ -211,17 +203,10 @@ impl ClusterFolder {
     /// A further certificate with the same name keeps the hosts that an operator has added.
     fn issue(&self, name: &str, role: &str, hosts: &[&str]) -> Result<(), CliError> {
         let beside_ca = format!("ca/{name}.crt");
-        let mut request = Request {
-            name: name.to_owned(),
-            role: role.to_owned(),
-            hosts: hosts
-                .iter()
-                .map(|host| host.trim_matches(['[', ']']).to_owned())
-                .collect(),
-            valid_for: YEAR,
-        };
+        let hosts = hosts.iter().map(|host| host.trim_matches(['[', ']']).to_owned());
+        let mut request = Request::new(name, role, hosts.collect());
         if self.has(&beside_ca) {
-            let earlier = Request::renewing(&self.path(&beside_ca), YEAR).map_err(local)?;
+            let earlier = Request::renewing(&self.path(&beside_ca)).map_err(local)?;
             if earlier.role != role {
                 return Err(CliError::Rejected(format!(
                     "{} has another role; move it away",

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use zephyrfs_tls::Authority;
 
-use super::folder::{ClusterFolder, YEAR, local};
+use super::folder::{ClusterFolder, local};
 use super::layout::{Host, Layout};
 use crate::cert::NODE_AUTHORITY_NAME;
 use crate::exit::CliError;
@@ -54,7 +54,7 @@ pub(super) fn init(
     }
     let folder = ClusterFolder { dir };
     for (file, name) in [("ca/ca", "ZephyrFS"), ("ca/node-ca", NODE_AUTHORITY_NAME)] {
-        folder.write_pair(file, &Authority::create(name, YEAR * 10).map_err(local)?)?;
+        folder.write_pair(file, &Authority::create(name).map_err(local)?)?;
     }
     folder.create_recovery_key()?;
     for replica in &layout.hosts {
@@ -62,7 +62,7 @@ pub(super) fn init(
     }
     folder.change_layout(&layout, &layout, output)?;
     output.text(&format!(
-        "{}Keep {} away from the servers. You need it to renew their certificates within a year.\n\
+        "{}Keep {} away from the servers. You need it to add replicas, and to issue certificates.\n\
          Keep a second copy of it too: it is all that you need to recover the cluster from its storage nodes.\n",
         folder.start_steps(&layout.hosts),
         folder.shown("ca")
