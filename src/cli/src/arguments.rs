@@ -6,10 +6,12 @@ use clap::Args;
 use zephyrfs_client::{Access, Client, CredentialArgs, Credentials, Endpoints, IdempotencyKey, TlsError};
 
 use crate::exit::CliError;
+use crate::login::SavedLogin;
 use crate::output::Format;
 use crate::values;
 
 const HEADING: &str = "Coordinator";
+const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:8090";
 
 /// Identifies this program in requests.
 pub const USER_AGENT: &str = concat!("coordinator/", env!("CARGO_PKG_VERSION"));
@@ -17,16 +19,15 @@ pub const USER_AGENT: &str = concat!("coordinator/", env!("CARGO_PKG_VERSION"));
 /// Options of every command that calls a coordinator. They are accepted anywhere after the first word of the command.
 #[derive(Debug, Clone, Args)]
 pub struct ClientArgs {
-    /// REST endpoint of any replica, or a comma-separated list to fail over between
+    /// REST endpoint of any replica, or a comma-separated list to fail over between [default: that of your saved login, or http://127.0.0.1:8090]
     #[arg(
         long,
         env = "COORDINATOR_ENDPOINT",
         value_name = "URL",
-        default_value = "http://127.0.0.1:8090",
         help_heading = HEADING,
         global = true
     )]
-    pub endpoint: Endpoints,
+    pub endpoint: Option<Endpoints>,
     /// Output format [default: table on a terminal, json otherwise]
     #[arg(short, long, value_name = "FORMAT", help_heading = HEADING, global = true)]
     pub output: Option<Format>,
@@ -50,6 +51,41 @@ impl ClientArgs {
     /// # Errors
     /// `Local` if a file cannot be used.
     pub fn connect(&self) -> Result<Client, CliError> {
+        self.target()?.connect()
+    }
+
+    /// Returns what the options name, or else the saved login. The two are never mixed, so that the login's credentials
+    /// reach only its own endpoints.
+    pub(crate) fn target(&self) -> Result<Target, CliError> {
+        if self.endpoint.is_none()
+            && self.credentials.is_empty()
+            && let Some(login) = SavedLogin::of_user()?
+        {
+            return login.target();
+        }
+        let endpoint = self.endpoint.clone().map_or_else(|| DEFAULT_ENDPOINT.parse(), Ok);
+        Ok(Target {
+            endpoint: endpoint.map_err(|error| CliError::Local(error.to_string()))?,
+            credentials: self.credentials.clone(),
+        })
+    }
+
+    /// Ignores the files with credentials, and the saved login. It is for commands that send no request.
+    pub(crate) fn drop_credentials(&mut self) {
+        self.endpoint = DEFAULT_ENDPOINT.parse().ok();
+        self.credentials = CredentialArgs::default();
+    }
+}
+
+/// The coordinator that a command calls, and the credentials for it.
+#[derive(Debug, Clone)]
+pub(crate) struct Target {
+    pub(crate) endpoint: Endpoints,
+    pub(crate) credentials: CredentialArgs,
+}
+
+impl Target {
+    pub(crate) fn connect(&self) -> Result<Client, CliError> {
         let local = |error: TlsError| CliError::Local(error.to_string());
         let credentials = self.credentials.read().map_err(local)?;
         if credentials == Credentials::default() {

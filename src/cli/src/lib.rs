@@ -19,6 +19,7 @@ mod fsck;
 mod invite;
 mod key;
 mod list;
+pub mod login;
 mod node;
 pub mod output;
 mod policy;

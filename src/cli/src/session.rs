@@ -9,7 +9,7 @@ use zephyrfs_client::api::{ApiCall, Json, Page, Pages};
 use zephyrfs_client::{Api, Client, Credentials, Files, NodeClient};
 use zephyrfs_tls::Validity;
 
-use crate::arguments::{ClientArgs, USER_AGENT};
+use crate::arguments::{ClientArgs, Target, USER_AGENT};
 use crate::display::{escaped, utc};
 use crate::exit::CliError;
 use crate::output::{Output, Streams};
@@ -20,7 +20,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Client and output of one command.
 pub struct Session<'w> {
     client: Arc<Client>,
-    pub(crate) args: ClientArgs,
+    /// From the options, or from the saved login.
+    pub(crate) args: Target,
     /// Timeout of a request.
     timeout: Duration,
     /// Timeout that the user has set.
@@ -35,14 +36,15 @@ impl<'w> Session<'w> {
     /// # Errors
     /// As [`ClientArgs::connect`].
     pub fn new(args: &ClientArgs, streams: Streams<'w>) -> Result<Self, CliError> {
-        let client = Arc::new(args.connect()?);
+        let target = args.target()?;
+        let client = Arc::new(target.connect()?);
         let mut output = Output::new(streams, args.output);
-        if let Some(warning) = args.credentials.cert_file.as_deref().and_then(expiry_warning) {
+        if let Some(warning) = target.credentials.cert_file.as_deref().and_then(expiry_warning) {
             output.note(&escaped(&warning));
         }
         Ok(Self {
             client,
-            args: args.clone(),
+            args: target,
             timeout: args.timeout.unwrap_or(DEFAULT_TIMEOUT),
             chosen_timeout: args.timeout,
             output,

@@ -41,6 +41,12 @@ pub struct Credentials {
 }
 
 impl CredentialArgs {
+    /// Returns true if neither an option nor the environment names a file or a token.
+    pub fn is_empty(&self) -> bool {
+        let files = [&self.ca_file, &self.cert_file, &self.key_file, &self.token_file];
+        files.iter().all(|file| file.is_none()) && token_in_environment().is_none()
+    }
+
     /// Reads the token. Certificates are read when they are used.
     ///
     /// # Errors
@@ -66,10 +72,13 @@ fn read_token(file: Option<&Path>) -> Result<Option<Token>, TlsError> {
     if let Some(path) = file {
         return Token::in_file(path).map(Some);
     }
-    let text = env::var(TOKEN_VARIABLE).ok().filter(|text| !text.is_empty());
-    let token = text.map(|text| text.parse()).transpose();
+    let token = token_in_environment().map(|text| text.parse()).transpose();
     token.map_err(|reason| TlsError::Token {
         origin: TOKEN_VARIABLE.to_owned(),
         reason,
     })
+}
+
+fn token_in_environment() -> Option<String> {
+    env::var(TOKEN_VARIABLE).ok().filter(|text| !text.is_empty())
 }

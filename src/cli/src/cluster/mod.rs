@@ -12,7 +12,6 @@ mod watch;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use zephyrfs_client::CredentialArgs;
 use zephyrfs_proto::rest::Success;
 
 use crate::arguments::ClientArgs;
@@ -104,7 +103,7 @@ impl ClusterCommand {
         let mut client = self.client.clone();
         if self.action.only_writes_files() {
             // The environment may name the files that it is about to write.
-            client.credentials = CredentialArgs::default();
+            client.drop_credentials();
         }
         if matches!(self.action, ClusterAction::Status { watch: true, .. }) {
             client.timeout = Some(

@@ -75,7 +75,7 @@ fn run_against(server: &FakeServer, format: &str, line: &str) -> CommandOutput {
 /// Returns a session that prints tables, for tests of a part of a command.
 fn session_with<'w>(server: &FakeServer, results: &'w mut Vec<u8>, messages: &'w mut Vec<u8>) -> Session<'w> {
     let client = ClientArgs {
-        endpoint: server.url().parse().unwrap(),
+        endpoint: Some(server.url().parse().unwrap()),
         output: Some(Format::Table),
         timeout: None,
         credentials: zephyrfs_client::CredentialArgs::default(),
