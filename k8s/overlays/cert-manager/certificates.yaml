@@ -17,6 +17,8 @@ spec:
   duration: 87600h
   privateKey:
     algorithm: ECDSA
+    # Since cert-manager 1.18, a renewal makes a new key by default. No replica or node would trust that.
+    rotationPolicy: Never
   issuerRef:
     name: coordinator-self-signed
 ---

@@ -19,11 +19,12 @@ use crate::arguments::ClientArgs;
 use crate::display;
 use crate::exit::CliError;
 use crate::output::{Format, Output, Streams};
+use crate::renewal;
 use crate::session::Session;
 use crate::values;
 
-const AUTHORITY: &str = "ca";
-const NODE_AUTHORITY: &str = "node-ca";
+pub(crate) const AUTHORITY: &str = "ca";
+pub(crate) const NODE_AUTHORITY: &str = "node-ca";
 /// The certificates with which earlier CAs vouch for this one, the newest first.
 pub(crate) const ENDORSEMENTS: &str = "ca-chain";
 /// A certificate with one of these names would overwrite a key of the cluster.
@@ -107,6 +108,8 @@ enum NewCertificate {
 enum CertAction {
     #[command(flatten)]
     Create(NewCertificate),
+    /// Make the CAs in --dir and their certificates last, even expired ones. For a cluster from `cluster init`, use `cluster renew`
+    Renew,
     /// Print this CA's signature of its successor. Joined nodes and gateways accept the new CA once tls.ca_file contains both
     SignCa {
         /// Certificate of the new CA
@@ -154,6 +157,11 @@ pub(crate) async fn run(
 ) -> Result<(), CliError> {
     match action {
         CertAction::Create(subject) => create(&dir, subject, &mut Output::new(streams, Some(Format::Table))),
+        CertAction::Renew => {
+            let mut output = Output::new(streams, Some(Format::Table));
+            let renewed = renewal::renew(&dir, |_| true, &mut output)?;
+            output.text(&renewal::describe(&dir, &renewed))
+        }
         CertAction::SignCa { file } => sign_ca(&dir, &file, &mut Output::new(streams, Some(Format::Table))),
         CertAction::Revoke(revocation) => revoke(revocation, streams).await,
     }

@@ -142,7 +142,9 @@ fn advice(retry_safety: &RetrySafety) -> String {
 fn describe_unavailable(attempts: &str, cause: Option<Cause>) -> String {
     let advice = match cause {
         Some(Cause::NodesBusy) => return format!("{attempts}; retry later, or raise --timeout"),
-        Some(Cause::CertificateExpired) => "renew the certificate, or correct the clocks",
+        Some(Cause::CertificateExpired) => {
+            "renew the certificate with `coordinator cluster renew`, or correct the clocks"
+        }
         _ => "check --endpoint or retry",
     };
     format!("no replica could serve the request, nothing was changed: {attempts}; {advice}")

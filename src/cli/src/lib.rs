@@ -24,6 +24,7 @@ mod node;
 pub mod output;
 mod policy;
 mod question;
+mod renewal;
 mod repair;
 pub mod session;
 mod status;

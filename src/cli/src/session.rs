@@ -199,7 +199,7 @@ fn expiry_warning(certificate: &Path) -> Option<String> {
     }
     let verb = if now < validity.end { "expires" } else { "expired" };
     Some(format!(
-        "your certificate {} {verb} at {}; an operator can renew it with `coordinator cert client NAME --replace --dir CA_DIRECTORY`",
+        "your certificate {} {verb} at {}; an operator can renew it with `coordinator cluster renew`, or with `coordinator cert client NAME --replace`",
         certificate.display(),
         utc(validity.end)
     ))

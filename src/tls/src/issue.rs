@@ -15,12 +15,14 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use time::OffsetDateTime;
+use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
 use crate::error::TlsError;
 use crate::files::{certificates, read};
 use crate::subject::{ORGANIZATION_PREFIX, Subject};
+use crate::succession::is_signed_by;
 
 /// New certificates are valid from this long ago, because clocks differ.
 const CLOCK_TOLERANCE: Duration = Duration::from_hours(1);
@@ -91,6 +93,26 @@ impl Request {
             });
         Ok(Self::new(&name, &role, hosts.collect()))
     }
+
+    fn params(&self, begin: OffsetDateTime, end: OffsetDateTime) -> Result<CertificateParams, TlsError> {
+        for host in &self.hosts {
+            // Names may begin with `*.`, which stands for any name below a domain.
+            let below = host.strip_prefix("*.").unwrap_or_default();
+            if !is_host(host) && rustls::pki_types::DnsName::try_from(below).is_err() {
+                return Err(TlsError::Host(host.clone()));
+            }
+        }
+        let mut params = CertificateParams::new(self.hosts.clone())?;
+        params.distinguished_name = distinguished_name(&self.name, Some(&self.role));
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![
+            ExtendedKeyUsagePurpose::ClientAuth,
+            ExtendedKeyUsagePurpose::ServerAuth,
+        ];
+        (params.not_before, params.not_after) = (begin, end);
+        Ok(params)
+    }
 }
 
 /// An authority that issues certificates.
@@ -139,10 +161,8 @@ impl Authority {
             )
         })?;
         let certificate = der(certificate)?;
-        let (_, parsed) = parse_x509_certificate(&certificate)
-            .map_err(|error| TlsError::Authority(format!("its certificate cannot be decoded: {error}")))?;
         Ok(Self {
-            end: parsed.validity().not_after.to_datetime(),
+            end: parse(&certificate)?.validity().not_after.to_datetime(),
             issuer: Issuer::from_ca_cert_der(&certificate, key)?,
             certificate,
         })
@@ -156,7 +176,10 @@ impl Authority {
         let now = OffsetDateTime::now_utc();
         let end = request.valid_for.map_or(self.end, |span| end_after(now, span));
         if end < now {
-            return Err(TlsError::Authority(format!("it expired on {}", end.date())));
+            return Err(TlsError::Authority(format!(
+                "it expired on {}; run `coordinator cluster renew`, or `coordinator cert renew`",
+                end.date()
+            )));
         }
         let issued = self.issue_between(request, now - CLOCK_TOLERANCE, end)?;
         self.verify(&der(&issued.certificate)?).map_err(|reason| {
@@ -181,19 +204,53 @@ impl Authority {
                 "the certificate to sign is not that of a CA".to_owned(),
             ));
         };
-        let name = successor
-            .subject()
-            .iter_common_name()
-            .find_map(|name| name.as_str().ok());
-        let mut params = CertificateParams::new(Vec::new())?;
-        params.distinguished_name = distinguished_name(name.unwrap_or("ZephyrFS"), None);
-        // The successor may have one of its own some day.
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        params.use_authority_key_identifier_extension = true;
-        params.not_before = successor.validity().not_before.to_datetime();
-        params.not_after = successor.validity().not_after.to_datetime();
         let key = SubjectPublicKeyInfo::from_der(successor.public_key().raw)?;
+        Ok(params_like(&successor)?.signed_by(&key, &self.issuer)?.pem())
+    }
+
+    /// Returns the certificate of this authority without an end, or `None` if it has none already. Name and key stay, so all that
+    /// it has issued stays valid, and those who have only the old certificate accept what it issues later.
+    ///
+    /// # Errors
+    /// [`TlsError::Authority`] if it is not from [`Self::create_for`].
+    pub fn without_end(&self) -> Result<Option<String>, TlsError> {
+        if self.end == no_end() {
+            return Ok(None);
+        }
+        let old = parse(&self.certificate)?;
+        let mut params = params_like(&old)?;
+        params.not_after = no_end();
+        // Firefox refuses to import two certificates with one issuer and one serial number.
+        params.serial_number = Some(blake3::hash(&self.certificate).as_bytes()[..16].to_vec().into());
+        let new = params.signed_by(self.issuer.key(), &self.issuer)?;
+        let has_same_name = parse(new.der())?.subject().as_raw() == old.subject().as_raw();
+        if !has_same_name || !is_signed_by(&self.certificate, new.der()) {
+            return Err(TlsError::Authority(
+                "it is not from `coordinator cert ca` or `cluster init`, or has another key; renew it with its own tools"
+                    .to_owned(),
+            ));
+        }
+        Ok(Some(new.pem()))
+    }
+
+    /// Returns the first certificate of a file with the end of this authority. Its holder keeps the key. The serial number stays
+    /// too, so an earlier or later revocation applies to both certificates.
+    ///
+    /// # Errors
+    /// If this authority has not issued it, or it has not exactly one role.
+    pub fn extend(&self, path: &Path) -> Result<String, TlsError> {
+        let chain = certificates(path, &read(path)?)?;
+        if !is_signed_by(&chain[0], &self.certificate) {
+            return Err(TlsError::Certificate {
+                path: path.to_owned(),
+                reason: "another CA has issued it".to_owned(),
+            });
+        }
+        let old = parse(&chain[0])?;
+        let begin = old.validity().not_before.to_datetime();
+        let mut params = Request::renewing(path)?.params(begin, self.end)?;
+        params.serial_number = Some(old.raw_serial().to_vec().into());
+        let key = SubjectPublicKeyInfo::from_der(old.public_key().raw)?;
         Ok(params.signed_by(&key, &self.issuer)?.pem())
     }
 
@@ -249,22 +306,7 @@ impl Authority {
         begin: OffsetDateTime,
         end: OffsetDateTime,
     ) -> Result<Issued, TlsError> {
-        for host in &request.hosts {
-            // Names may begin with `*.`, which stands for any name below a domain.
-            let below = host.strip_prefix("*.").unwrap_or_default();
-            if !is_host(host) && rustls::pki_types::DnsName::try_from(below).is_err() {
-                return Err(TlsError::Host(host.clone()));
-            }
-        }
-        let mut params = CertificateParams::new(request.hosts.clone())?;
-        params.distinguished_name = distinguished_name(&request.name, Some(&request.role));
-        params.use_authority_key_identifier_extension = true;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ClientAuth,
-            ExtendedKeyUsagePurpose::ServerAuth,
-        ];
-        (params.not_before, params.not_after) = (begin, end);
+        let params = request.params(begin, end)?;
         let key = new_key()?;
         Ok(Issued {
             certificate: params.signed_by(&key, &self.issuer)?.pem(),
@@ -280,8 +322,34 @@ pub fn is_host(text: &str) -> bool {
 
 /// Certificates cannot name a time after [`NO_END`].
 fn end_after(now: OffsetDateTime, valid_for: Duration) -> OffsetDateTime {
-    let latest = OffsetDateTime::UNIX_EPOCH + NO_END;
-    now + valid_for.min((latest - now).unsigned_abs())
+    now + valid_for.min((no_end() - now).unsigned_abs())
+}
+
+fn no_end() -> OffsetDateTime {
+    OffsetDateTime::UNIX_EPOCH + NO_END
+}
+
+/// Returns the parameters of a CA certificate with the name and the validity of another.
+fn params_like(ca: &X509Certificate<'_>) -> Result<CertificateParams, TlsError> {
+    let name = ca
+        .subject()
+        .iter_common_name()
+        .find_map(|name| name.as_str().ok());
+    let mut params = CertificateParams::new(Vec::new())?;
+    params.distinguished_name = distinguished_name(name.unwrap_or("ZephyrFS"), None);
+    // It may have a successor some day.
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params.use_authority_key_identifier_extension = true;
+    params.not_before = ca.validity().not_before.to_datetime();
+    params.not_after = ca.validity().not_after.to_datetime();
+    Ok(params)
+}
+
+fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, TlsError> {
+    let (_, parsed) = parse_x509_certificate(certificate)
+        .map_err(|error| TlsError::Authority(format!("a certificate cannot be decoded: {error}")))?;
+    Ok(parsed)
 }
 
 fn der(pem: &str) -> Result<CertificateDer<'static>, TlsError> {

@@ -1,7 +1,7 @@
 //! The subject of a certificate: who has it, and in which role.
 
 use std::path::Path;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use x509_parser::parse_x509_certificate;
 
@@ -39,6 +39,13 @@ impl Subject {
             path: path.to_owned(),
             reason: "it has no common name".to_owned(),
         })
+    }
+
+    /// Returns the time from the start of a certificate, in DER, to its end; `None` if it cannot be decoded.
+    pub fn lifetime_of(certificate: &[u8]) -> Option<Duration> {
+        let (_, certificate) = parse_x509_certificate(certificate).ok()?;
+        let validity = certificate.validity();
+        Some((validity.not_after - validity.not_before)?.unsigned_abs())
     }
 
     /// Reads the subject of a certificate; `None` if it cannot be decoded.

@@ -47,7 +47,7 @@ pub(super) fn replace(folder: &ClusterFolder, output: &mut Output<'_>) -> Result
     ))
 }
 
-fn copy_steps(folder: &ClusterFolder, layout: &Layout) -> String {
+pub(super) fn copy_steps(folder: &ClusterFolder, layout: &Layout) -> String {
     let step = |replica: &super::Host| {
         format!(
             "Copy {0}/*.crt and {0}/*.key to {1}. The replica needs no restart.\n",
@@ -112,7 +112,7 @@ pub(super) async fn retire(
     let main = first_certificate(folder, "ca/ca.crt")?;
     let of_nodes = first_certificate(folder, "ca/node-ca.crt")?;
     let old = first_certificate(folder, "ca/previous/ca.crt")?;
-    if main == old {
+    if key_id(&main) == key_id(&old) {
         let previous = folder.shown(PREVIOUS);
         return Err(CliError::Rejected(format!(
             "`cluster replace-ca` was interrupted; move {previous} away, and run it again"

@@ -6,6 +6,7 @@ mod dependents;
 mod folder;
 mod init;
 mod layout;
+mod renew;
 mod status;
 mod watch;
 
@@ -44,6 +45,8 @@ pub(crate) enum ClusterAction {
     Forget(init::HostsArgs),
     /// Add what a cluster/ca from an earlier release lacks: the node CA, a recovery key, the list of replicas, and a credential for gateways
     Complete(complete::CompleteArgs),
+    /// Make the CAs and the certificates of an earlier release last, even expired ones. Nothing needs a restart
+    Renew(ClusterFolder),
     /// Create successors of both CAs, and new certificates for the replicas and the operator. The old CAs stay trusted
     ReplaceCa(ClusterFolder),
     /// Remove the old CAs from the files after `replace-ca`, unless anything still depends on them
@@ -121,7 +124,12 @@ impl ClusterAction {
     const fn only_writes_files(&self) -> bool {
         matches!(
             self,
-            Self::Init(_) | Self::Add(_) | Self::Forget(_) | Self::Complete(_) | Self::ReplaceCa(_)
+            Self::Init(_)
+                | Self::Add(_)
+                | Self::Forget(_)
+                | Self::Complete(_)
+                | Self::Renew(_)
+                | Self::ReplaceCa(_)
         )
     }
 
@@ -136,6 +144,7 @@ impl ClusterAction {
             Self::Add(args) => init::add(&args, &mut session.output),
             Self::Forget(args) => init::forget(&args, &mut session.output),
             Self::Complete(args) => complete::run(&args, &mut session.output),
+            Self::Renew(folder) => renew::run(&folder, &mut session.output),
             Self::ReplaceCa(folder) => authorities::replace(&folder, &mut session.output),
             Self::RetireCa { folder, force } => authorities::retire(&folder, force, session).await,
             Self::Status { watch: false, .. } => {

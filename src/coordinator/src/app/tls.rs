@@ -215,8 +215,8 @@ fn warn_before_end(Expiry { certificate, ca }: Expiry, warned_at: &mut Option<Sy
     *warned_at = Some(now);
     let date = humantime::format_rfc3339_seconds(end);
     if end <= now {
-        tracing::error!(%date, file, "A certificate has expired, so connections fail; replace the file");
+        tracing::error!(%date, file, "A certificate has expired, so connections fail; replace the file, or run `coordinator cluster renew`");
     } else {
-        tracing::warn!(%date, file, "A certificate expires soon; replace the file");
+        tracing::warn!(%date, file, "A certificate expires soon; replace the file, or run `coordinator cluster renew`");
     }
 }

@@ -5,5 +5,6 @@ mod key_rights;
 mod life;
 mod master_secret;
 mod recovery;
+mod renewal;
 mod site;
 mod upgrade;

@@ -329,8 +329,8 @@ impl ProblemKind {
             }
             Self::DrainsBlocked => "Add nodes or space, or run `coordinator node cancel-drain ID`.",
             Self::CertificatesExpire => {
-                "Replace their files; see `coordinator cert --help`. The log of a joined node says why \
-                 it has not renewed its own."
+                "Run `coordinator cluster renew`, or `coordinator cert renew` if the cluster is not from `cluster init`. \
+                 The log of a joined node says why it has not renewed its own."
             }
             Self::BackupsFailing => "The logs of the replicas, and of any node named here, show the reason.",
             Self::SpaceHeldForBackup => {
