@@ -7,6 +7,7 @@ from line import connect
 from machine import Machine
 from support import SCRATCH
 
+HOSTS = SCRATCH / "hosts"
 ROUTER_RULES = """
 table inet home {
     set public_ips {
@@ -50,9 +51,16 @@ class Internet:
         """Returns a new host name for these addresses."""
         # Tests that run side by side share the file.
         name = f"{label}.{uuid.uuid4().hex[:8]}.test"
-        with (SCRATCH / "hosts").open("a") as hosts:
+        with HOSTS.open("a") as hosts:
             hosts.write("".join(f"{address} {name}\n" for address in addresses))
         return name
+
+    def move_name(self, name, old_address, new_address):
+        """Overwrites the entry in place, so that no lookup sees a truncated file."""
+        assert len(new_address) == len(old_address)
+        with HOSTS.open("r+") as hosts:
+            hosts.seek(hosts.read().index(f"{old_address} {name}\n"))
+            hosts.write(new_address)
 
     def processes(self):
         return [process for machine in self.machines for process in machine.processes]

@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 
 if "HOMES_SCRATCH" not in os.environ:
-    raise RuntimeError("these tests need their own namespaces; start them with tests/homes/run")
+    raise RuntimeError("these tests need their own namespaces; start them with the script `run` beside them")
 
 SCRATCH = Path(os.environ["HOMES_SCRATCH"])
 BINARIES = Path(os.environ["BIN"])
