@@ -18,6 +18,7 @@ use zephyrfs_proto::{coordinator, rest};
     rest::NodeRecord,
     rest::RepairRecord,
     rest::TokenRecord,
+    rest::UserRecord,
     rest::WhyAnswer,
 )))]
 struct Page;

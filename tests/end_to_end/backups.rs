@@ -379,7 +379,19 @@ async fn token_names(node: &TestNode) -> Vec<String> {
         .collect()
 }
 
-/// Writes a backup with a file and two tokens, and then revokes one. Returns a moment before the backup, and one after it.
+/// Adds a user with a quota and a device, and returns the id of the first sign-in.
+async fn add_user(node: &TestNode, name: &str) -> String {
+    let user = json!({"name": name, "quota": 1_000});
+    let added = node.rest().post("/api/v1/users", &user).await;
+    assert_eq!(added.status, 201, "{added:?}");
+    let path = format!("/api/v1/users/{name}/credentials");
+    let device = json!({"name": "laptop", "kind": "device"});
+    assert_eq!(node.rest().post(&path, &device).await.status, 201);
+    added.body["credential"]["id"].as_str().unwrap().to_owned()
+}
+
+/// Writes a backup with a file, two tokens and two users. Then revokes a token and a sign-in, and removes a user.
+/// Returns a moment before the backup, and one after it.
 async fn back_up_and_revoke(node: &TestNode) -> [String; 2] {
     // The present is always known, so only the past shows it.
     until("the history has begun", async || {
@@ -395,15 +407,29 @@ async fn back_up_and_revoke(node: &TestNode) -> [String; 2] {
     register(node, "kept").await;
     create_token(node, "valid").await;
     let leaked = create_token(node, "leaked").await;
+    let sign_in = add_user(node, "anna").await;
+    add_user(node, "ben").await;
     let before = moment().await;
     succeeded(&backup(&["create"], &[("COORDINATOR_ENDPOINT", node.rest().base())]).await);
-    let path = format!("/api/v1/tokens/{leaked}");
-    assert_eq!(node.rest().send("DELETE", &path, None).await.unwrap().status, 200);
+    for path in [
+        format!("/api/v1/tokens/{leaked}"),
+        format!("/api/v1/tokens/{sign_in}"),
+        "/api/v1/users/ben?files=keep".to_owned(),
+    ] {
+        assert_eq!(node.rest().send("DELETE", &path, None).await.unwrap().status, 200);
+    }
     [before, moment().await]
 }
 
 async fn assert_history_and_revocation_are_kept(node: &TestNode, [before, after]: &[String; 2]) {
     assert_eq!(token_names(node).await, ["valid"]);
+    let users = node.rest().get("/api/v1/users").await.body;
+    let [anna] = users["items"].as_array().unwrap().as_slice() else {
+        panic!("{users}")
+    };
+    assert_eq!((&anna["name"], &anna["quota"]), (&json!("anna"), &json!(1_000)));
+    assert_eq!(anna["credentials"].as_array().unwrap().len(), 1, "{anna}");
+    assert_eq!(anna["credentials"][0]["name"], "laptop");
     let listed = until("the history is known", async || {
         let listed = node.rest().get(&format!("/api/v1/folder?at={before}")).await;
         (listed.status == 200).then_some(listed.body)

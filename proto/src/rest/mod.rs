@@ -21,6 +21,7 @@ mod nodes;
 mod repair;
 mod sharing;
 mod transfers;
+mod users;
 mod values;
 
 pub use batches::*;
@@ -34,6 +35,7 @@ pub use nodes::*;
 pub use repair::*;
 pub use sharing::*;
 pub use transfers::*;
+pub use users::*;
 pub use values::{Object, WholeNumber};
 
 pub use crate::coordinator::{

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::CallerUser;
 use super::bounded::{ByteCount, FileId, OptionalId, Span};
 
 /// The sender of a request, and what it may do.
@@ -26,6 +27,14 @@ pub struct CallerRecord {
     pub keep_deleted_seconds: u64,
     /// The setting `http.file_manager_url`. Empty if it is not set.
     pub file_manager_url: String,
+    /// Id of the key of the cluster's CA, for sign-in links. Empty without TLS.
+    #[serde(default)]
+    #[schema(required)]
+    pub ca_key_id: String,
+    /// The user that its credential belongs to. Null if there is none.
+    #[serde(default)]
+    #[schema(required)]
+    pub user: Option<CallerUser>,
 }
 
 /// The one thing that a link permits.
@@ -63,6 +72,21 @@ pub struct CreateLinkRequest {
     #[serde(default)]
     #[schema(value_type = ByteCount)]
     pub max_size: u64,
+    /// Gives the link a token of its own, so that it outlasts the caller's. Only for callers that manage a user's credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token: Option<LinkToken>,
+}
+
+/// The token of a link. The gateway derives its secret from the id, so that no one has to store it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LinkToken {
+    /// Id of the new link.
+    #[schema(pattern = "^[0-9a-f]{16}$")]
+    pub link_id: String,
+    /// BLAKE3 hash of the token's secret part.
+    #[schema(pattern = "^[0-9a-f]{64}$")]
+    pub digest: String,
 }
 
 /// A link that is still valid.
@@ -83,6 +107,10 @@ pub struct LinkRecord {
     pub max_size: u64,
     /// With `drop`: the part of that which is taken.
     pub used_size: u64,
+    /// Id of the link's own token. Empty if it contains that of its author.
+    #[serde(default)]
+    #[schema(required)]
+    pub token_id: String,
 }
 
 /// A file that is dropped through a link.

@@ -56,6 +56,8 @@ pub enum Cause {
     StaleKey,
     /// The source of a copy, move, join or restore has the key of another top-level folder. Read it, and store it again.
     OtherFolderKey,
+    /// The folder of a new user has files or history, or others can read it.
+    FolderInUse,
 }
 
 impl Cause {
@@ -101,6 +103,7 @@ impl Cause {
             "other key" => Some(Self::OtherKey),
             "no folder" => Some(Self::NoFolder),
             "plain refused" => Some(Self::PlainRefused),
+            "folder in use" => Some(Self::FolderInUse),
             "stale key" => Some(Self::StaleKey),
             "other folder key" => Some(Self::OtherFolderKey),
             _ => None,

@@ -124,6 +124,9 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
             failure(Code::FailedPrecondition, StatusCode::CONFLICT, "plain refused")
         }
         ServiceError::NoFolder { .. } => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "no folder"),
+        ServiceError::FolderInUse { .. } => {
+            failure(Code::FailedPrecondition, StatusCode::CONFLICT, "folder in use")
+        }
         ServiceError::ClusterRefused { .. } => {
             domain_error(Code::FailedPrecondition, StatusCode::CONFLICT, "refused")
         }
@@ -279,7 +282,10 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
             StatusCode::INSUFFICIENT_STORAGE,
             "history full",
         ),
-        Rejection::KeysUnchanged { .. } => failure(Code::FailedPrecondition, StatusCode::CONFLICT, "refused"),
+        Rejection::UserNotFound { .. } => failure(Code::NotFound, StatusCode::NOT_FOUND, "user not found"),
+        Rejection::KeysUnchanged { .. } | Rejection::UserUnchanged { .. } => {
+            failure(Code::FailedPrecondition, StatusCode::CONFLICT, "refused")
+        }
         Rejection::OtherFolderKey { .. } => {
             failure(Code::FailedPrecondition, StatusCode::CONFLICT, "other folder key")
         }

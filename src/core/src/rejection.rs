@@ -325,6 +325,20 @@ pub enum Rejection {
         /// Id of the file.
         file: FileId,
     },
+    /// No user has this name.
+    #[error("there is no user {name}; `coordinator user list` shows the names")]
+    #[serde(rename = "UserNotFound@17")]
+    UserNotFound {
+        /// Requested name.
+        name: String,
+    },
+    /// A user cannot be changed like this.
+    #[error("{reason}")]
+    #[serde(rename = "UserUnchanged@17")]
+    UserUnchanged {
+        /// The rule and the next step, in words.
+        reason: String,
+    },
 }
 
 fn describe_full_history(

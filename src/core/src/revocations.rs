@@ -51,7 +51,7 @@ impl Grants {
         self.latest = self.latest.max(row.latest_time());
         match row {
             Row::Named(_, NamedRow::Token(token)) if token.kind == TokenKind::TicketKey => {}
-            Row::Named(id, row @ (NamedRow::Token(_) | NamedRow::Link(_))) => {
+            Row::Named(id, row @ (NamedRow::Token(_) | NamedRow::Link(_) | NamedRow::User(_))) => {
                 self.files.add_link(&id, &row);
                 self.named.insert(id, row);
             }
@@ -133,6 +133,11 @@ impl Revocations {
             match other.named.get(id) {
                 _ if is_revoked_certificate(row) || row.is_expired(other.complete_until()) => {}
                 None if other.has_seen(row.created_at(), backup) => {
+                    self.named.insert(id.clone(), None);
+                    self.descriptions.insert(describe(row));
+                }
+                // The user was removed. A later one with that name must not get the files of the backup.
+                Some(newer @ NamedRow::User(_)) if newer.created_at() > row.created_at() => {
                     self.named.insert(id.clone(), None);
                     self.descriptions.insert(describe(row));
                 }
@@ -225,6 +230,7 @@ fn is_revoked_certificate(row: &NamedRow) -> bool {
 fn describe(row: &NamedRow) -> String {
     match row {
         NamedRow::Link(row) => format!("link to {}", row.link.file),
+        NamedRow::User(row) => format!("user {}", row.user.name),
         row if is_revoked_certificate(row) => format!("certificate {}", row.label()),
         row => format!("token {}", row.label()),
     }
@@ -236,7 +242,7 @@ mod tests {
     use crate::id::RequestId;
     use crate::row::{
         AppliedPolicies, DesiredState, FileRow, Fingerprint, Gap, History, Link, LinkOperation, LinkRow,
-        NamedRow, NodeRow, PolicyRow, Provenance, Publicity, Row, TokenKind, TokenRow,
+        NamedRow, NodeRow, PolicyRow, Provenance, Publicity, Row, TokenKind, TokenRow, User, UserRow,
     };
     use crate::units::{AppliedIndex, ByteSize, Timestamp};
 
@@ -342,6 +348,25 @@ mod tests {
             policy("b/private/", Publicity::Off),
         ];
         assert_eq!(restored[1..], expected);
+    }
+
+    #[test]
+    fn removed_user_stays_removed_even_if_the_name_was_given_away() {
+        let user = |name: &str, created_at: u64| {
+            let user = Box::new(User {
+                name: name.to_owned(),
+                id: created_at,
+                folder: format!("{name}/"),
+                is_read_only: false,
+                is_leaving: false,
+            });
+            let created_at = at(created_at);
+            Row::Named(User::row_id(name), NamedRow::User(UserRow { user, created_at }))
+        };
+        let rows = [user("kept", 1), user("removed", 1), user("reused", 1)];
+        let newer = [user("kept", 1), user("reused", 15)];
+        let restored = restore(&rows, &state("a", 10, &rows), &state("a", 20, &newer));
+        assert_eq!(restored, rows[..1]);
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Links and S3 access keys. Both contain their owner's token, encrypted with the gateway key.
+//! Links and S3 access keys. Both contain a token, encrypted with the gateway key: one of their own if they belong to a user, and
+//! otherwise that of their author.
 //!
 //! | secret | encrypted bytes | encoding |
 //! | --- | --- | --- |
@@ -14,6 +15,8 @@ mod tests;
 
 use data_encoding::{BASE32_NOPAD, BASE64URL_NOPAD, Encoding};
 use zephyrfs_client::{CipherError, EncryptionKey, Token};
+use zephyrfs_proto::rest::{LinkRecord, LinkToken};
+use zephyrfs_tls::{TOKEN_PREFIX, secret_digest};
 
 use crate::failure::{Code, Failure, Result};
 
@@ -126,6 +129,37 @@ impl Secrets {
     pub(crate) fn own_use_mark(&self, link: &str, addresses: &str) -> String {
         // No id of an access key has a space.
         self.secret_of(&format!("{link} {addresses}"))
+    }
+
+    /// Returns the secret part of a link's own token. It is derived, so that every list of links can show their addresses.
+    fn token_secret_of(&self, link_id: &str) -> String {
+        // Neither the id of an access key nor a link starts with a space.
+        let mac = self.secret_of(&format!(" token {link_id}"));
+        blake3::hash(mac.as_bytes()).to_hex()[..32].to_owned()
+    }
+
+    /// Chooses the id of a new link, and with it the link's own token.
+    pub(crate) fn new_link_token(&self) -> LinkToken {
+        let link_id = format!("{:016x}", rand::random::<u64>());
+        let digest = secret_digest(&self.token_secret_of(&link_id));
+        LinkToken {
+            link_id,
+            digest: blake3::Hash::from_bytes(digest).to_string(),
+        }
+    }
+
+    /// Returns the link's own token, if it has one.
+    pub(crate) fn token_of_link(&self, link: &LinkRecord) -> Option<Token> {
+        if link.token_id.is_empty() {
+            return None;
+        }
+        let secret = self.token_secret_of(&link.id);
+        format!("{TOKEN_PREFIX}{}_{secret}", link.token_id).parse().ok()
+    }
+
+    pub(crate) fn has_own_token(&self, link: &ListedLink) -> bool {
+        let token = link.token.as_ref().map(bytes_of).unwrap_or_default();
+        token.ends_with(self.token_secret_of(&link.id).as_bytes())
     }
 
     /// Returns the secret part of a link.

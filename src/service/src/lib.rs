@@ -20,6 +20,7 @@ mod nodes;
 mod placement;
 mod repair;
 mod service;
+mod users;
 mod watch;
 
 pub use access::{
@@ -59,6 +60,7 @@ pub use repair::{
     RunningPass,
 };
 pub use service::Service;
+pub use users::Users;
 pub use watch::{ChangeDetails, ChangedCopy, CutOff, Watch, WatchItem, WatchQuery, Watchers, Watches};
 pub use zephyrfs_core::engine::{At, Consistency, Freshness};
 

@@ -14,7 +14,7 @@ use crate::jobs::{
 };
 use crate::placement::Placer;
 use crate::{
-    Access, Cluster, Copies, DirectoryKeeper, Drains, Files, Health, Keys, Nodes, Repairer, Watches,
+    Access, Cluster, Copies, DirectoryKeeper, Drains, Files, Health, Keys, Nodes, Repairer, Users, Watches,
 };
 
 /// The coordinator's components. Each process has one instance, shared by the APIs.
@@ -27,6 +27,7 @@ pub struct Service {
     pub copies: Arc<Copies>,
     pub nodes: Arc<Nodes>,
     pub files: Arc<Files>,
+    pub users: Arc<Users>,
     pub repair: Arc<Repairer>,
     pub drains: Arc<Drains>,
     pub node_backups: Arc<NodeBackups>,
@@ -57,6 +58,7 @@ impl Service {
         let copies = Copies::new(&base, &placement);
         let nodes = Nodes::new(&base, &access, &placement, &copies);
         let files = Files::new(&base, &access, &keys, &placement, &nodes);
+        let users = Users::new(&base, &access, &files);
         let repair = Repairer::new(&base, &placement, &nodes);
         let drains = Drains::new(&base, &placement, &repair);
         let node_backups = NodeBackups::new(&base, &keys, &placement, backup_settings.on_nodes.take());
@@ -74,6 +76,7 @@ impl Service {
             copies,
             nodes,
             files,
+            users,
             repair,
             drains,
             node_backups,

@@ -85,10 +85,11 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "ActivateNode"
         | "MaintainNode"
         | "UpdateChunkLocations" => &["n1", "operator"],
-        "FindFileKeys" | "CreateLink" | "ListLinks" | "GetLink" | "WithdrawLink" | "CountDrop" => {
+        "FindFileKeys" | "CreateLink" | "ListLinks" | "GetLink" | "WithdrawLink" | "CountDrop"
+        | "CreateCredential" | "ListCredentials" | "RevokeCredential" => {
             &["viewer", "client", "limited", "operator"]
         }
-        "ListTokens" | "ListEncryptableFiles" => &["operator"],
+        "ListTokens" | "ListUsers" | "GetUser" | "ListEncryptableFiles" => &["operator"],
         "GetNetworkStatus" | "GetNetworkStats" | "GetDrainStatus" | "GetRepairStatus" | "GetDeletions"
         | "GetDatabaseStats" | "ListTasks" | "ExplainChunk" | "WhyChunk" | "WhyNode" | "WhyTask"
         | "CheckStop" => &["viewer", "client", "n1", "operator"],

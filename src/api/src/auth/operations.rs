@@ -63,6 +63,9 @@ static OPERATIONS: &[Operation] = &[
     operation("GetLink", Share),
     operation("WithdrawLink", Share),
     operation("CountDrop", Share),
+    operation("CreateCredential", Share),
+    operation("ListCredentials", Share),
+    operation("RevokeCredential", Share),
 
     operation("GetNetworkStatus", ReadAll),
     operation("GetNetworkStats", ReadAll),
@@ -129,6 +132,11 @@ static OPERATIONS: &[Operation] = &[
     operation("ApplySettings", Operate),
     operation("BackupDatabase", Operate),
     operation("RehearseRecovery", Operate),
+    operation("AddUser", Operate),
+    operation("ListUsers", Operate),
+    operation("GetUser", Operate),
+    operation("RemoveUser", Operate),
+    operation("CreateUserCredential", Operate),
     operation("CreateToken", Operate),
     operation("CreateInvitation", Operate),
     operation("ListTokens", Operate),
@@ -194,12 +202,16 @@ impl Operation {
         matches!(
             self.permission,
             Read | ReadAll | UseKeys | UseNodes | ExplainChunks | WatchDrain
-        ) || matches!(self.name, "GetLink" | "ListLinks")
+        ) || matches!(self.name, "GetLink" | "ListLinks" | "ListCredentials")
     }
 
     /// Returns true if a replica may answer a call from its own state.
     pub(super) fn works_without_quorum(self) -> bool {
-        self.is_read() || matches!(self.name, "CheckTicket" | "ListTokens" | "BackupDatabase")
+        self.is_read()
+            || matches!(
+                self.name,
+                "CheckTicket" | "ListTokens" | "ListUsers" | "GetUser" | "BackupDatabase"
+            )
     }
 
     /// Returns true if a call only describes the replicas or the API.

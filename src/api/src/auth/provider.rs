@@ -293,6 +293,7 @@ impl Provider {
                 .collect(),
             node: Some(subject.into()),
             owns_since: Timestamp::default(),
+            ownership: None,
             expires_at: Some(end as u64),
         })
     }

@@ -24,7 +24,7 @@ use super::request::{declared_routes, receive, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
     admin, batches, checks, chunks, cluster, deletions, files, folders, keys, links, network, node_states,
-    nodes, policies, public, repair, tasks, tokens, transfers, uploads, watch, welcome, why,
+    nodes, policies, public, repair, tasks, tokens, transfers, uploads, users, watch, welcome, why,
 };
 use super::slow::follow_request;
 use super::state::RestState;
@@ -168,6 +168,7 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .merge(network::routes())
         .merge(cluster::routes())
         .merge(tokens::routes())
+        .merge(users::routes())
         .merge(links::routes())
         .merge(admin::routes())
         .split_for_parts()

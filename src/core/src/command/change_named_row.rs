@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::KeyChange;
+use super::{KeyChange, UserChange};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
-use crate::id::NodeId;
+use crate::id::{NodeId, RequestId};
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::row::capability::REGION;
@@ -55,6 +55,9 @@ pub enum NamedChange {
     /// Changes the keys that the cluster keeps.
     #[serde(rename = "Keys@17")]
     Keys(Box<KeyChange>),
+    /// Changes the user of this row.
+    #[serde(rename = "User@17")]
+    User(Box<UserChange>),
 }
 
 impl ChangeNamedRow {
@@ -70,6 +73,7 @@ impl ChangeNamedRow {
                 named.extend(change.further_row());
                 None
             }
+            NamedChange::User(change) => return change.reads(&self.id),
             NamedChange::Create(_) | NamedChange::Revoke | NamedChange::CountDrop { .. } => None,
         };
         ReadSet {
@@ -158,15 +162,18 @@ impl ChangeNamedRow {
         })
     }
 
-    pub(super) fn decide(&self, view: &View, context: &Context) -> Result<Effects, Rejection> {
+    pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
         let known = view.named.get(&self.id);
         let unknown = || Rejection::TokenNotFound {
             token: self.id.clone(),
         };
         let mutation = match &self.change {
             NamedChange::Keys(change) => return change.decide(view, context),
+            NamedChange::User(change) => return change.decide((id, &self.id), view, context),
             // An operator can name any row as the token to revoke.
-            _ if known.is_some_and(NamedRow::is_irreplaceable) => return Err(unknown()),
+            _ if known.is_some_and(|row| row.is_irreplaceable() || matches!(row, NamedRow::User(_))) => {
+                return Err(unknown());
+            }
             NamedChange::Create(new) => {
                 Mutation::PutNamed(self.id.clone(), new.clone().created_at(context.now))
             }

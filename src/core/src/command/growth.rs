@@ -1,6 +1,6 @@
 //! Commands that a replica refuses first when it runs out of disk space or memory.
 
-use super::{Command, NamedChange};
+use super::{Command, NamedChange, UserStep};
 
 impl Command {
     /// Returns true if clients can make the state grow without limit by repeating this command. All other commands delete, repair
@@ -13,6 +13,7 @@ impl Command {
             Self::ChangeNamedRow(command) => {
                 matches!(&command.change, NamedChange::Create(new) if new.is_link())
                     || matches!(&command.change, NamedChange::Keys(change) if change.adds_key())
+                    || matches!(&command.change, NamedChange::User(change) if matches!(change.step, UserStep::Grant { by: Some(_), .. }))
             }
             Self::RegisterNode(_)
             | Self::UnregisterNode(_)

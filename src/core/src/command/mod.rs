@@ -10,6 +10,7 @@ mod author;
 mod budgets;
 mod change_keys;
 mod change_named_row;
+mod change_user;
 mod compose_file;
 mod copies;
 mod delete_copies;
@@ -53,6 +54,7 @@ pub use assign_verifications::{AssignVerifications, VerificationPlan};
 pub use author::Author;
 pub use change_keys::KeyChange;
 pub use change_named_row::{ChangeNamedRow, NamedChange};
+pub use change_user::{UserChange, UserStep};
 pub use compose_file::{ComposeFile, FolderRename, Source, VouchedCopy, confirmed_copies};
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf, DeleteWithFolder};
@@ -335,7 +337,7 @@ impl Command {
             Self::ReviewDisks(command) => Ok(command.decide(view, context)),
             Self::UpdateCluster(command) => Ok(command.decide(view, context)),
             Self::StartDeletions(command) => Ok(command.decide(view, context)),
-            Self::ChangeNamedRow(command) => command.decide(view, context),
+            Self::ChangeNamedRow(command) => command.decide(id, view, context),
             Self::AssignVerifications(command) => Ok(command.decide(id, view, context)),
             Self::RecordVerifications(command) => Ok(command.decide(id, view, context)),
             Self::RevokeDeletions(command) => Ok(command.decide(view)),

@@ -37,6 +37,7 @@ mod task;
 mod terms;
 mod token;
 mod usage;
+mod user;
 
 use serde::{Deserialize, Serialize};
 
@@ -76,6 +77,7 @@ pub use task::{TaskKind, TaskReason, TaskRow};
 pub use terms::{Allowance, Terms, Traffic};
 pub use token::{TokenDraft, TokenKind, TokenRow};
 pub use usage::{Usage, users, uses};
+pub use user::{Ownership, Purpose, User, UserRow};
 
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::units::Timestamp;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::stored::StoredNamedRow;
-use super::{AnnouncementRow, KeyRecord, KeyRow, LinkRow, TokenRow};
+use super::{AnnouncementRow, KeyRecord, KeyRow, LinkRow, TokenRow, UserRow};
 use crate::id::NodeId;
 use crate::units::Timestamp;
 
@@ -24,6 +24,8 @@ pub enum NamedRow {
     Recovery(RecoveryRow),
     /// A part of the keys that the cluster keeps.
     Keys(KeyRow),
+    /// A user.
+    User(UserRow),
 }
 
 /// A replica's report that a certificate expires soon.
@@ -63,6 +65,7 @@ impl NamedRow {
             Self::CertificateWarning(warning) => &warning.text,
             Self::Recovery(_) => RecoveryRow::ID,
             Self::Keys(_) => "keys",
+            Self::User(row) => &row.user.name,
         }
     }
 
@@ -84,6 +87,7 @@ impl NamedRow {
             Self::CertificateWarning(warning) => warning.created_at,
             Self::Recovery(recovery) => recovery.backup_at,
             Self::Keys(row) => row.written_at,
+            Self::User(row) => row.created_at,
         }
     }
 
@@ -93,7 +97,7 @@ impl NamedRow {
             Self::Link(row) => Some(row.expires_at),
             Self::CertificateWarning(warning) => Some(warning.expires_at),
             Self::Keys(row) => row.expires_at,
-            Self::Announcement(_) | Self::Recovery(_) => None,
+            Self::Announcement(_) | Self::Recovery(_) | Self::User(_) => None,
         }
     }
 }

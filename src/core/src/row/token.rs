@@ -1,6 +1,6 @@
 //! Tokens that identify clients, and what else replicas must agree on to check credentials.
 
-use super::Fingerprint;
+use super::{Fingerprint, Ownership};
 use crate::id::NodeId;
 use crate::units::{Millis, Timestamp};
 
@@ -72,9 +72,19 @@ pub enum TokenKind {
         /// Time for which it may be away, unless it declares another.
         away_for: Option<Millis>,
     },
+    /// A credential of a user.
+    OfUser(Box<Ownership>),
 }
 
 impl TokenKind {
+    /// Returns the user and the purpose, if this is the credential of a user.
+    pub fn ownership(&self) -> Option<&Ownership> {
+        match self {
+            Self::OfUser(ownership) => Some(ownership),
+            _ => None,
+        }
+    }
+
     /// Returns the number of nodes that may still join, if this is an invitation.
     pub const fn uses_left(&self) -> Option<u32> {
         match self {

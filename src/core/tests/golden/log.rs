@@ -523,6 +523,8 @@ golden!(rejections, "rejection", Rejection {
     Rejection::KeysUnchanged { .. } => Rejection::KeysUnchanged { reason: "r".into() },
     Rejection::OtherFolderKey { .. } => Rejection::OtherFolderKey { file: "f".into() },
     Rejection::StaleKey { .. } => Rejection::StaleKey { file: "f".into() },
+    Rejection::UserNotFound { .. } => Rejection::UserNotFound { name: "n".into() },
+    Rejection::UserUnchanged { .. } => Rejection::UserUnchanged { reason: "r".into() },
 });
 
 #[test]

@@ -13,3 +13,4 @@ mod examples;
 mod keys;
 mod log;
 mod rows;
+mod users;

@@ -10,7 +10,7 @@ use zephyrfs_core::row::{
     ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState, Fate, FileKind, FileRow, Fingerprint, Form,
     HeartbeatRow, History, KeyNote, KeyRecord, KeyRow, Link, LinkOperation, LinkRow, NamedRow, NodeStatus,
     ObservedState, PolicyRow, PolicySettings, Provenance, Reach, RecoveryRow, ReleaseRow, RepairControl,
-    Reprieve, RequestRow, Row, Shard, Sighting, TaskKind, TaskReason, TokenKind, TokenRow,
+    Reprieve, RequestRow, Row, Shard, Sighting, TaskKind, TaskReason, TokenKind, TokenRow, UserRow,
 };
 use zephyrfs_core::row::{Gap, Timeline};
 use zephyrfs_core::units::{ByteSize, Millis};
@@ -201,6 +201,7 @@ golden!(named_rows, "named_row", NamedRow {
         written_at: time(1),
         expires_at: Some(time(2)),
     }),
+    NamedRow::User(_) => NamedRow::User(UserRow { user: Box::new(crate::users::user()), created_at: time(1) }),
 });
 
 golden!(disk_states, "disk_state", DiskState {

@@ -8,9 +8,9 @@ use axum::extract::State;
 use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::Response;
-use axum::routing::{get, post};
+use axum::routing::get;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zephyrfs_client::api::{FileList, WhyKind};
 use zephyrfs_client::proxy::PolicyComparison;
@@ -19,7 +19,7 @@ use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
 use super::routes::RouteTable;
-use super::visitor::{own_files, token_of};
+use super::visitor::own_files;
 use crate::failure::{Code, Failure, Result};
 use crate::files::{CallerFiles, Expected, Incoming, query_of, stream_of, text};
 use crate::gateway::Gateway;
@@ -64,20 +64,17 @@ const LISTS: [List; 3] = [
 ];
 
 pub(super) fn routes() -> RouteTable {
-    let call = |path, fields| Route::new(Method::POST, path).with(Place::Body(""), fields);
     let explanation = Route::new(Method::GET, "/api/why").with(Place::Query, &["id"]);
     let comparison = Route::new(Method::GET, "/api/policy-changes").with(Place::Query, &["id", "to"]);
     let mut routes = RouteTable::default()
         .add(Route::new(Method::GET, "/api/account"), get(account))
-        // Any parameter may be meant to limit the access that it grants.
-        .add(call("/api/access-key", &[]).with_strict_query(), post(access_key))
         .add(explanation, get(why))
         .add(comparison, get(policy_changes));
     for list in &LISTS {
         let route = Route::new(Method::GET, list.path).with(Place::Query, list.parameters);
         routes = routes.add(route, get(move |gateway, request| read(list, gateway, request)));
     }
-    routes
+    super::credentials::add_routes(routes)
 }
 
 async fn read(list: &List, State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
@@ -149,6 +146,7 @@ async fn account(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<
     };
     let account = json!({
         "name": caller.name,
+        "user": caller.user,
         "readable": caller.readable,
         "writable": caller.writable,
         "named_files": caller.named_files,
@@ -203,20 +201,4 @@ pub(super) async fn receive_up_to<T: DeserializeOwned>(
     let parse = |text: &str| serde_json::from_str(text).or_else(|error| Code::InvalidArgument.fail(error));
     let incoming = Incoming::new(stream_of(body), Expected::default());
     incoming.parse(max_bytes, &files.gateway.budgets, parse).await
-}
-
-/// A key has all rights of its token, so a field that is meant to limit them must not be ignored.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct NoFields {}
-
-async fn access_key(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -> Result<Json<Value>> {
-    receive::<Option<NoFields>>(&gateway, &request, body).await?;
-    let token =
-        token_of(&request)?.ok_or_else(|| Code::Unauthenticated.with("an access key needs a token"))?;
-    if !gateway.has_key_file {
-        return Code::NotImplemented.fail("access keys need a gateway with --gateway-key");
-    }
-    let (id, secret) = gateway.secrets.access_key(&token).map_err(Failure::internal)?;
-    Ok(Json(json!({"access_key_id": id, "secret_access_key": secret})))
 }

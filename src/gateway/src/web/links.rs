@@ -20,6 +20,7 @@ use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
 use super::api::{answer, receive};
+use super::credentials::manages_credentials;
 use super::entries::Entry;
 use super::routes::RouteTable;
 use super::visitor::{bound_method, content_tag, listed_link_of, own_files, own_use_mark, token_of};
@@ -112,9 +113,10 @@ fn file_path(id: &str, version: &str, secret: &str) -> String {
 
 impl OwnLink {
     fn listed(gateway: &Gateway, record: LinkRecord, token: Option<&Token>) -> Result<Self> {
+        let own_token = gateway.secrets.token_of_link(&record);
         let secret = gateway
             .secrets
-            .listed_link(&record.id, token, record.expires_at)
+            .listed_link(&record.id, own_token.as_ref().or(token), record.expires_at)
             .map_err(Failure::internal)?;
         let path = match record.operation {
             LinkOperation::Drop => format!("/api/uploads?link={secret}"),
@@ -210,6 +212,7 @@ impl NewLink {
             version: self.version,
             valid_for: format!("{seconds}s"),
             max_size: self.max_size,
+            token: None,
         };
         Ok((request, seconds))
     }
@@ -220,7 +223,7 @@ async fn create(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
     let token = token_of(&request)?;
     let is_unlisted = new.unlisted;
     let own_request = new.own_use.then_some(&request);
-    let (link, seconds) = new.checked()?;
+    let (mut link, seconds) = new.checked()?;
     let id = link.file_id.as_str();
     let is_for_folder =
         id.ends_with('/') && matches!(link.operation, LinkOperation::Read | LinkOperation::Drop);
@@ -238,6 +241,10 @@ async fn create(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
     }
 
     if !is_unlisted {
+        // Without a lasting key, the next process could not derive the token again.
+        if gateway.has_key_file && token.is_some() && manages_credentials(&files).await? {
+            link.token = Some(gateway.secrets.new_link_token());
+        }
         let record = files.api().create_link(&link).await?;
         return OwnLink::listed(&gateway, record, token.as_ref()).map(Json);
     }

@@ -3,6 +3,7 @@
 mod api;
 mod archive;
 mod changes;
+mod credentials;
 mod entries;
 mod links;
 mod page;

@@ -175,9 +175,14 @@ async fn open_listed(
     else {
         return Ok(None);
     };
+    let has_own_token = gateway.secrets.has_own_token(&link);
     let files = gateway.files(link.token, request)?.into_visitor();
-    let record = record_of(&files, &link.id).await?;
-    Ok(Some((files, record)))
+    match record_of(&files, &link.id).await {
+        Ok(record) => Ok(Some((files, record))),
+        // Such a token ends together with its link.
+        Err(failure) if has_own_token && failure.code == Code::Unauthenticated => Err(link_has_ended()),
+        Err(failure) => Err(failure),
+    }
 }
 
 /// Like [`open_listed`], for the link in a request. Returns `None` if it has none. The caller must apply the record.

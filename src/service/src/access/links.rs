@@ -1,29 +1,58 @@
 //! The links of gateways. They are named rows, which expire by themselves.
 //!
 //! The id of a row is `link-AUTHOR-ID`. So a caller can reach only its own links, and one scan lists them.
+//!
+//! The author is a user if the caller stands for one, and otherwise the caller's credential. The link of a user can have a token
+//! of its own, which opens only its file or folder and ends with it.
 
 use std::time::Duration;
 
-use zephyrfs_core::command::{NamedChange, PAGE};
+use zephyrfs_core::command::{NamedChange, PAGE, UserStep};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::FileId;
-use zephyrfs_core::row::{DropRoom, FileRow, Link, LinkOperation, LinkRow, NamedRow, NewRow};
+use zephyrfs_core::row::{
+    DropRoom, FileRow, Fingerprint, Link, LinkOperation, LinkRow, NamedRow, NewRow, Ownership, Purpose, User,
+};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
-use zephyrfs_core::{ReadSet, Rejection};
+use zephyrfs_core::{ReadSet, Rejection, View};
 use zephyrfs_proto::rest;
 use zephyrfs_runtime::prefix;
-use zephyrfs_tls::Permission;
+use zephyrfs_tls::{Permission, Role};
 
-use super::Access;
-use crate::base::{Fingerprinter, Identity, RequestContext, Scope, ServiceError, local_at, validate};
+use super::{Access, user_token};
+use crate::base::{Fingerprinter, Identity, RequestContext, Scope, ServiceError, local, local_at, validate};
 
-/// Links of one credential that have not expired.
+/// Links of one author that have not expired.
 const MAX_LINKS: usize = 1_000;
+
+/// Longest life of a link with its own token. No gateway makes a longer one.
+const MAX_TOKEN_LIFE: Duration = Duration::from_hours(7 * 24);
+
+fn start_for(author: &str) -> String {
+    format!("link-{}-", &blake3::hash(author.as_bytes()).to_hex()[..32])
+}
+
+fn start_for_user(user: &User) -> String {
+    start_for(&format!("user {}", user.id))
+}
+
+/// Returns the caller's user, if the caller manages that user's links.
+fn managed_user(scope: &Scope) -> Option<&User> {
+    let ownership = scope.ownership().filter(|ownership| ownership.is_principal());
+    ownership.map(|ownership| &ownership.user)
+}
+
+/// Returns the id that the token of a user's link has, if it has one.
+fn token_id_of(user: &User, link_id: &str) -> String {
+    user.start_of_tokens() + link_id.get(..8).unwrap_or_default()
+}
 
 /// Returns the start of the ids of the caller's rows. All callers without credentials count as one.
 fn start_of_rows(scope: &Scope) -> String {
-    let author = scope.identity().map(Identity::key).unwrap_or_default();
-    format!("link-{}-", &blake3::hash(author.as_bytes()).to_hex()[..32])
+    match managed_user(scope) {
+        Some(user) => start_for_user(user),
+        None => start_for(&scope.identity().map(Identity::key).unwrap_or_default()),
+    }
 }
 
 fn seconds(time: Timestamp) -> i64 {
@@ -85,6 +114,16 @@ impl Access {
         context: RequestContext,
     ) -> Result<At<rest::LinkRecord>, ServiceError> {
         let file: FileId = validate::id(&self.base.limits.for_files(), "file_id", request.file_id.clone())?;
+        if matches!(
+            context.scope.ownership(),
+            Some(Ownership {
+                purpose: Purpose::Link(_),
+                ..
+            })
+        ) {
+            return Err(refusal("the token of a link cannot create links"));
+        }
+        let own_token = request.token.clone();
         let operation = self.link_operation(request)?;
         let is_read = matches!(operation, LinkOperation::Read | LinkOperation::ReadVersion(_));
         check_rights(&context.scope, &file, is_read)?;
@@ -117,14 +156,21 @@ impl Access {
         let valid_for = credential_end.map_or(valid_for, |end| {
             valid_for.min(Duration::from_secs(end.saturating_sub(now.as_millis() / 1_000)))
         });
+        let valid_for = match own_token {
+            Some(_) => valid_for.min(MAX_TOKEN_LIFE),
+            None => valid_for,
+        };
         let link = Link {
             file: file.clone(),
             operation,
             named_since,
         };
-        let change = NamedChange::Create(NewRow::link(link.clone(), valid_for.into()));
+        let row = NewRow::link(link.clone(), valid_for.into());
         let stored = StoredLink {
-            id: format!("{:016x}", rand::random::<u64>()),
+            id: own_token.as_ref().map_or_else(
+                || format!("{:016x}", rand::random::<u64>()),
+                |token| token.link_id.clone(),
+            ),
             row: LinkRow {
                 link,
                 created_at: now,
@@ -132,11 +178,28 @@ impl Access {
             },
         };
         let row_id = start_of_rows(&context.scope) + &stored.id;
-        let creation = self.change_named_row(row_id, change, None, &context);
+        let token = own_token
+            .map(|token| token_of_link(&token, &stored.row.link, valid_for, &context.scope))
+            .transpose()?;
+        let token_id = token.as_ref().map(|(id, _)| id.clone()).unwrap_or_default();
+        let creation = async {
+            let Some((user, token)) = managed_user(&context.scope).zip(token) else {
+                let change = NamedChange::Create(row);
+                return self.change_named_row(row_id, change, None, &context).await;
+            };
+            let step = UserStep::Grant {
+                rows: vec![(row_id, row), token],
+                by: context.scope.identity().and_then(Identity::token_id).cloned(),
+            };
+            self.change_user(user, step, &context).await
+        };
         let index = context.scope.audit(&file, creation, |_| Some("shared")).await?;
         Ok(At {
             index,
-            value: stored.into_record(),
+            value: rest::LinkRecord {
+                token_id,
+                ..stored.into_record()
+            },
         })
     }
 
@@ -209,7 +272,21 @@ impl Access {
     /// # Errors
     /// [`ServiceError`]; `Rejected` if it does not exist.
     pub async fn withdraw_link(&self, id: String, context: RequestContext) -> Result<At<()>, ServiceError> {
-        let index = self.change_link(&id, NamedChange::Revoke, &context).await?;
+        let mut index = self.change_link(&id, NamedChange::Revoke, &context).await?;
+        if let Some(user) = managed_user(&context.scope) {
+            let token_id = token_id_of(user, &id);
+            let reads = ReadSet {
+                named: vec![token_id.clone()],
+                ..ReadSet::default()
+            };
+            let view = self
+                .base
+                .view("the token", reads, local_at(index), context.deadline);
+            if is_token_of(&view.await?.value, &token_id, &id) {
+                let step = UserStep::Revoke(vec![token_id]);
+                index = self.change_user(user, step, &context).await?;
+            }
+        }
         self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value: () })
     }
@@ -249,30 +326,47 @@ impl Access {
 
     fn row_of_link(&self, id: &str, context: &RequestContext) -> Result<String, ServiceError> {
         let id: String = validate::id(&self.base.limits, "id", id.to_owned())?;
-        Ok(start_of_rows(&context.scope) + &id)
+        let start = match context.scope.ownership() {
+            Some(Ownership {
+                user,
+                purpose: Purpose::Link(own),
+                ..
+            }) if *own == id => start_for_user(user),
+            _ => start_of_rows(&context.scope),
+        };
+        Ok(start + &id)
+    }
+
+    /// Returns true for the token of a link that was withdrawn or has lost its file, as far as this replica knows.
+    pub(super) async fn has_link_ended(&self, token: &Ownership) -> Result<bool, ServiceError> {
+        let Purpose::Link(id) = &token.purpose else {
+            return Ok(false);
+        };
+        let row_id = start_for_user(&token.user) + id;
+        let mut view = self.view_of_named_row(row_id.clone(), None).await?;
+        let Some(NamedRow::Link(LinkRow { link, .. })) = view.named.remove(&row_id) else {
+            return Ok(true);
+        };
+        let reads = ReadSet {
+            files: vec![link.file.clone()],
+            ..ReadSet::default()
+        };
+        let view = self.base.view("the file", reads, local(), None).await?.value;
+        Ok(link.has_ended(view.files.get(&link.file)))
     }
 
     async fn stored_links(&self, context: &RequestContext) -> Result<At<Vec<StoredLink>>, ServiceError> {
-        let view = self.base.view(
-            "the links",
-            ReadSet::default(),
-            context.freshness,
-            context.deadline,
-        );
-        let index = view.await?.index;
+        let index = self.catch_up(context).await?;
         let start = start_of_rows(&context.scope);
         let now = self.base.now();
-        let mut value = Vec::new();
-        let mut scan = self.base.scan_named_rows().after(start.clone());
-        while let Some(page) = scan.next_page().await? {
-            for (row_id, row) in page {
-                let Some(id) = row_id.strip_prefix(&start) else {
-                    return Ok(At { index, value });
-                };
-                value.extend(StoredLink::of(id, row, now));
-            }
-        }
-        Ok(At { index, value })
+        let rows = self.rows_starting_with(&start).await?;
+        let links = rows
+            .into_iter()
+            .filter_map(|(row_id, row)| StoredLink::of(row_id.strip_prefix(&start)?, row, now));
+        Ok(At {
+            index,
+            value: links.collect(),
+        })
     }
 
     /// Leaves out the links whose files were deleted.
@@ -288,19 +382,79 @@ impl Access {
             let mut files: Vec<_> = batch.iter().map(|stored| stored.row.link.file.clone()).collect();
             files.sort();
             files.dedup();
+            let user = managed_user(&context.scope);
+            let token_of = |stored: &StoredLink| user.map(|user| token_id_of(user, &stored.id));
             let reads = ReadSet {
                 files,
+                named: batch.iter().filter_map(token_of).collect(),
                 ..ReadSet::default()
             };
             let view = self
                 .base
                 .view("the files", reads, local_at(index), context.deadline);
-            let files = view.await?.value.files;
-            let is_valid = |stored: &StoredLink| !stored.row.link.has_ended(files.get(&stored.row.link.file));
-            records.extend(batch.into_iter().filter(is_valid).map(StoredLink::into_record));
+            let view = view.await?.value;
+            for stored in batch {
+                let link = &stored.row.link;
+                if link.has_ended(view.files.get(&link.file)) {
+                    continue;
+                }
+                let token_id = token_of(&stored).filter(|token| is_token_of(&view, token, &stored.id));
+                records.push(rest::LinkRecord {
+                    token_id: token_id.unwrap_or_default(),
+                    ..stored.into_record()
+                });
+            }
         }
         Ok(records)
     }
+}
+
+fn is_token_of(view: &View, token_id: &str, link_id: &str) -> bool {
+    let ownership = view.token(token_id).and_then(|token| token.kind.ownership());
+    ownership.is_some_and(|ownership| matches!(&ownership.purpose, Purpose::Link(id) if id == link_id))
+}
+
+/// Returns the row of a link's own token, with its id.
+fn token_of_link(
+    token: &rest::LinkToken,
+    link: &Link,
+    valid_for: Duration,
+    scope: &Scope,
+) -> Result<(String, NewRow), ServiceError> {
+    let user = managed_user(scope)
+        .ok_or_else(|| refusal("only a user's sign-in or device can give a link a token of its own"))?;
+    let is_id = token.link_id.len() == 16 && super::tickets::is_hex(&token.link_id);
+    let Some(digest) = blake3::Hash::from_hex(&token.digest).ok().filter(|_| is_id) else {
+        return validate::invalid(
+            "token",
+            "must have a link_id of 16 hex digits, and a digest of 64",
+        );
+    };
+    let file = link.file.as_str();
+    let starts = if file.ends_with('/') {
+        vec![file.to_owned()]
+    } else {
+        vec![format!("{file}{}", prefix::END)]
+    };
+    // Without enforced permissions, nothing else keeps the link inside the user's folder.
+    if !file.starts_with(&user.folder) {
+        return Err(refusal(&format!("{file} is not inside the user's folder")));
+    }
+    let ownership = Ownership {
+        user: user.clone(),
+        label: String::new(),
+        purpose: Purpose::Link(token.link_id.clone()),
+        is_narrowed: true,
+    };
+    let mut draft = user_token(ownership, starts, Fingerprint::from_bytes(digest.into()));
+    draft.valid_for = Some(valid_for.into());
+    if matches!(
+        link.operation,
+        LinkOperation::Read | LinkOperation::ReadVersion(_)
+    ) {
+        Role::Viewer.as_str().clone_into(&mut draft.role);
+    }
+    Ok((token_id_of(user, &token.link_id), draft.into()))
 }
 
 fn refusal(reason: &str) -> ServiceError {

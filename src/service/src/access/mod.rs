@@ -6,6 +6,7 @@ mod expiring;
 mod forwarding;
 mod joining;
 mod links;
+mod of_users;
 mod reaching;
 mod ticket_checks;
 mod tickets;
@@ -21,8 +22,10 @@ use crate::base::Base;
 
 pub(crate) use joining::Admission;
 pub use joining::Joining;
+pub(crate) use of_users::user_token;
 pub use ticket_checks::{Permit, Verdict};
 pub use tickets::Tickets;
+pub(crate) use tokens::Secret;
 pub use tokens::{CreatedToken, NewToken, TokenDetails, TokenText, id_in_token, is_own_token};
 
 /// Tokens, tickets, and the checks of callers with limited access.

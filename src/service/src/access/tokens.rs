@@ -13,7 +13,7 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{Fingerprint, NamedRow, NewRow, TokenDraft, TokenKind, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
-use zephyrfs_proto::rest::CallerRecord;
+use zephyrfs_proto::rest::{CallerRecord, CallerUser};
 use zephyrfs_runtime::prefix;
 use zephyrfs_tls::{Permission, TOKEN_PREFIX, secret_digest, serial_number, token_id};
 
@@ -62,6 +62,24 @@ impl TokenText {
 impl fmt::Debug for TokenText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TokenText(***)")
+    }
+}
+
+/// The secret part of a new token.
+pub(crate) struct Secret(String);
+
+impl Secret {
+    pub(crate) fn random() -> Self {
+        Self(format!("{:032x}", rand::random::<u128>()))
+    }
+
+    pub(crate) fn digest(&self) -> Fingerprint {
+        digest(&self.0)
+    }
+
+    /// Returns the whole token.
+    pub(crate) fn token(&self, id: &str) -> String {
+        format!("{TOKEN_PREFIX}{id}_{}", self.0)
     }
 }
 
@@ -122,19 +140,19 @@ impl Access {
             .map(|node| validate::id(&self.base.limits, "node_id", node))
             .transpose()?;
         let id = format!("{:016x}", rand::random::<u64>());
-        let secret = format!("{:032x}", rand::random::<u128>());
+        let secret = Secret::random();
         context.scope.describe(format_args!("id {id}"));
         let change = NamedChange::Create(NewRow::from(TokenDraft {
             name,
             role,
-            digest: digest(&secret),
+            digest: secret.digest(),
             valid_for: valid_for.map(Millis::from),
             node,
             prefixes,
             kind,
         }));
         let index = self.change_named_row(id.clone(), change, None, &context).await?;
-        let text = TokenText(format!("{TOKEN_PREFIX}{id}_{secret}"));
+        let text = TokenText(secret.token(&id));
         Ok(At {
             index,
             value: CreatedToken { id, text },
@@ -170,7 +188,9 @@ impl Access {
                 .items
                 .into_iter()
                 .filter_map(|(id, row)| match row {
-                    NamedRow::Token(row) if row.kind != TokenKind::TicketKey => {
+                    NamedRow::Token(row)
+                        if !matches!(row.kind, TokenKind::TicketKey | TokenKind::OfUser(_)) =>
+                    {
                         Some(TokenDetails { id, row })
                     }
                     _ => None,
@@ -201,7 +221,12 @@ impl Access {
             named_files,
             is_operator: !scope.prefixes_with(Permission::Operate).is_empty(),
             keep_deleted_seconds: self.base.settings().retention().get() / 1_000,
-            file_manager_url: String::new(),
+            user: scope.ownership().map(|ownership| CallerUser {
+                name: ownership.user.name.clone(),
+                folder: ownership.user.folder.clone(),
+                manages_credentials: ownership.is_principal(),
+            }),
+            ..CallerRecord::default()
         }
     }
 
@@ -375,7 +400,14 @@ impl Access {
         };
         let view = self.view_of_named_row(id.to_owned(), None).await?;
         let row = valid_token(&view, id, self.base.now()).filter(|row| is_same(&row.digest, &digest(secret)));
-        Ok(row.map(|row| Identity::of_token(id, row)))
+        let Some(row) = row else {
+            return Ok(None);
+        };
+        let has_ended = match row.kind.ownership() {
+            Some(ownership) => self.has_link_ended(ownership).await?,
+            None => false,
+        };
+        Ok((!has_ended).then(|| Identity::of_token(id, row)))
     }
 
     pub(super) async fn view_of_named_row(
@@ -396,7 +428,10 @@ pub(crate) fn valid_token<'v>(view: &'v View, id: &str, now: Timestamp) -> Optio
     view.token(id).filter(|row| {
         matches!(
             row.kind,
-            TokenKind::Token | TokenKind::Invitation { .. } | TokenKind::JoinedNode { .. }
+            TokenKind::Token
+                | TokenKind::OfUser(_)
+                | TokenKind::Invitation { .. }
+                | TokenKind::JoinedNode { .. }
         ) && !row.is_expired(now)
     })
 }

@@ -283,6 +283,12 @@ pub enum ServiceError {
         /// Cause, and a safe next command.
         reason: String,
     },
+    /// The folder of a new user has content, or others can read it.
+    #[error("{reason}")]
+    FolderInUse {
+        /// The folder and its uses.
+        reason: String,
+    },
     /// The request needs a newer version of the cluster than the current one.
     #[error("{reason}")]
     Unsupported {
@@ -355,6 +361,7 @@ impl ServiceError {
             | Self::DeadlineExceeded { .. }
             | Self::NoSuchMember { .. }
             | Self::ClusterRefused { .. }
+            | Self::FolderInUse { .. }
             | Self::Unsupported { .. }
             | Self::Internal => None,
         }

@@ -2,7 +2,7 @@
 
 use zephyrfs_core::command::Author;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{TokenKind, TokenRow};
+use zephyrfs_core::row::{Ownership, TokenKind, TokenRow};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_runtime::prefix;
 use zephyrfs_tls::{ChunkOperation, Extent, Grant, Permission, Role};
@@ -22,6 +22,8 @@ pub struct Identity {
     pub owns_since: Timestamp,
     /// End of the validity of its credential in Unix seconds.
     pub expires_at: Option<u64>,
+    /// The user that its token belongs to.
+    pub ownership: Option<Box<Ownership>>,
 }
 
 /// What a client has shown.
@@ -65,6 +67,7 @@ impl Identity {
             node: row.node.clone(),
             owns_since: row.assigned_at.unwrap_or_default(),
             expires_at: row.expires_at.map(|end| end.as_millis() / 1_000),
+            ownership: row.kind.ownership().cloned().map(Box::new),
         }
     }
 
@@ -80,6 +83,7 @@ impl Identity {
             node: Some(name.into()),
             owns_since: Timestamp::default(),
             expires_at,
+            ownership: None,
         }
     }
 
@@ -99,6 +103,14 @@ impl Identity {
                 Permission::Read,
             )
             .or_else(|| self.reach(Permission::ActForNode)),
+        }
+    }
+
+    /// Returns the id of its token, if it has one of the coordinator.
+    pub(crate) const fn token_id(&self) -> Option<&String> {
+        match &self.credential {
+            Credential::Token(id) => Some(id),
+            Credential::Certificate(_) | Credential::Provider(_) => None,
         }
     }
 

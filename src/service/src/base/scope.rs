@@ -8,6 +8,7 @@ use std::sync::Arc;
 use zephyrfs_core::Rejection;
 use zephyrfs_core::command::Author;
 use zephyrfs_core::id::{FileId, NodeId};
+use zephyrfs_core::row::Ownership;
 use zephyrfs_runtime::prefix;
 use zephyrfs_tls::Permission;
 
@@ -50,6 +51,11 @@ impl Scope {
     /// Returns the caller, if it has valid credentials.
     pub fn identity(&self) -> Option<&Identity> {
         self.0.as_ref()?.identity()
+    }
+
+    /// Returns the user that the caller's token belongs to.
+    pub(crate) fn ownership(&self) -> Option<&Ownership> {
+        self.identity()?.ownership.as_deref()
     }
 
     /// Returns the IP address of the caller.

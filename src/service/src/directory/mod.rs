@@ -93,6 +93,14 @@ impl DirectoryKeeper {
         })
     }
 
+    /// Returns the id of the key of the CA that the replicas use now. It is empty without TLS.
+    pub fn ca_key_id(&self) -> String {
+        let known = self.known();
+        let replicas = known.directory.replicas.iter();
+        let mut ids = replicas.flat_map(|replica| &replica.announced.current_cas);
+        ids.next().cloned().unwrap_or_default()
+    }
+
     /// Returns the replicas in the directory, even if this one is not ready.
     pub fn listed_replicas(&self) -> Vec<wire::ListedReplica> {
         self.known().message.replicas.clone()

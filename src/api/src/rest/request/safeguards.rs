@@ -13,7 +13,11 @@ use crate::rest::api_error::ApiError;
 
 /// These refuse all unknown query parameters. Ignoring one could grant more access than the caller meant, remove another
 /// policy or more versions, or approve the stop of fewer nodes.
-const STRICT_OPERATIONS: [&str; 6] = [
+const STRICT_OPERATIONS: [&str; 10] = [
+    "AddUser",
+    "RemoveUser",
+    "CreateUserCredential",
+    "CreateCredential",
     "CreateToken",
     "CreateInvitation",
     "IssueTickets",

@@ -88,6 +88,7 @@ async fn withdraw(
     WriteContext(context): WriteContext,
 ) -> ApiResult<Success> {
     let withdrawn = state.service.access.withdraw_link(id, context).await;
+    state.gate.forget_tokens();
     respond(withdrawn, |()| Success::new("Link withdrawn"))
 }
 

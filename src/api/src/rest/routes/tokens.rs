@@ -65,7 +65,7 @@ pub(in crate::rest) async fn create(
 
 /// List tokens
 ///
-/// Revoked certificates follow them, with the id `revoked-SERIAL`.
+/// Revoked certificates follow them, with the id `revoked-SERIAL`. The credentials of users are listed with their users.
 #[utoipa::path(
     get, path = "/api/v1/tokens", operation_id = "list_tokens", tag = "access", params(PageParams, FreshnessParams),
     responses((status = 200, description = "A page of tokens, without their secret parts", body = List<TokenRecord>)),
@@ -92,6 +92,7 @@ async fn caller(
 ) -> ApiResult<CallerRecord> {
     let caller = CallerRecord {
         file_manager_url: state.file_manager_url.to_string(),
+        ca_key_id: state.service.directory.ca_key_id(),
         ..state.service.access.describe_caller(&context.scope)
     };
     Ok(JsonResponse::ok(None, caller))

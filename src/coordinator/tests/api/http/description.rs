@@ -146,6 +146,10 @@ async fn request_body_examples_are_valid_requests() {
         ("/api/v1/cluster/transfer-leader", "post", "", 409),
         ("/api/v1/invitations", "post", "", 409),
         ("/api/v1/tokens", "post", "", 201),
+        ("/api/v1/users", "post", "", 201),
+        ("/api/v1/users/{name}/credentials", "post", "anna", 201),
+        // This caller is no user.
+        ("/api/v1/credentials", "post", "", 409),
         ("/api/v1/tickets", "post", "", 200),
         ("/api/v1/links", "post", "", 201),
         ("/api/v1/links/{id}/drops", "post", "unknown", 404),
@@ -160,7 +164,7 @@ async fn request_body_examples_are_valid_requests() {
     for (path, method, id, status) in bodies {
         let request = replica.request(
             Method::from_bytes(method.to_uppercase().as_bytes()).unwrap(),
-            &path.replace("{id}", id),
+            &path.replace("{id}", id).replace("{name}", id),
         );
         let response = send(request.json(&example(path, method))).await;
         assert_eq!(response.status, status, "{method} {path}: {response:?}");

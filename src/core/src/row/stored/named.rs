@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 use crate::row::{
     Announcement, AnnouncementRow, CertificateWarningRow, Fingerprint, KeyNote, KeyRecord, KeyRow, Link,
-    LinkRow, NamedRow, RecoveryRow, TokenDraft, TokenKind, TokenRow,
+    LinkRow, NamedRow, Ownership, RecoveryRow, TokenDraft, TokenKind, TokenRow, User, UserRow,
 };
 use crate::units::{Millis, Timestamp};
 
@@ -77,6 +77,10 @@ pub enum StoredKind {
     Link(Box<Link>),
     #[serde(rename = "Keys@17")]
     Keys(Box<KeyRecord>),
+    #[serde(rename = "User@17")]
+    User(Box<User>),
+    #[serde(rename = "OfUser@17")]
+    OfUser(Box<Ownership>),
 }
 
 impl NewRow {
@@ -157,6 +161,7 @@ impl From<TokenKind> for StoredKind {
     fn from(kind: TokenKind) -> Self {
         match kind {
             TokenKind::Token => Self::Token,
+            TokenKind::OfUser(ownership) => Self::OfUser(ownership),
             TokenKind::TicketKey => Self::TicketKey,
             TokenKind::RevokedCertificate => Self::RevokedCertificate,
             TokenKind::Invitation { uses, zone, away_for } => Self::Invitation { uses, zone, away_for },
@@ -191,6 +196,7 @@ impl From<NamedRow> for StoredNamedRow {
             NamedRow::Link(row) => StoredKind::Link(Box::new(row.link)),
             NamedRow::Announcement(row) => StoredKind::Announcement(row.announcement),
             NamedRow::Keys(row) => StoredKind::Keys(row.record),
+            NamedRow::User(row) => StoredKind::User(row.user),
             NamedRow::CertificateWarning(_) => StoredKind::CertificateWarning,
             NamedRow::Recovery(recovery) => StoredKind::Recovery {
                 later_nodes: recovery.later_nodes,
@@ -222,6 +228,8 @@ impl From<StoredNamedRow> for NamedRow {
             StoredKind::RevokedCertificate => TokenKind::RevokedCertificate,
             StoredKind::Invitation { uses, zone, away_for } => TokenKind::Invitation { uses, zone, away_for },
             StoredKind::JoinedNode { zone, away_for } => TokenKind::JoinedNode { zone, away_for },
+            StoredKind::OfUser(ownership) => TokenKind::OfUser(ownership),
+            StoredKind::User(user) => return Self::User(UserRow { user, created_at }),
             StoredKind::CertificateWarning => {
                 return Self::CertificateWarning(CertificateWarningRow {
                     text: name,

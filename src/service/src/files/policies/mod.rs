@@ -13,7 +13,7 @@ use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Coverage, Policies, PolicySettings};
-use zephyrfs_core::units::{ByteSize, Millis};
+use zephyrfs_core::units::{AppliedIndex, ByteSize, Millis};
 use zephyrfs_core::{Command, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
@@ -242,19 +242,7 @@ impl Files {
                 tracing::debug!(?discarded, prefix, "The leader will discard the versions");
             }
         }
-        let mut policies = self.base.policies(local_at(index), deadline).await?;
-        if policies
-            .value
-            .0
-            .get(&prefix)
-            .is_some_and(|row| row.pending.is_some())
-        {
-            let until = clock::now() + APPLY_TIME.min(time_left(deadline) / 2);
-            match self.apply_policy(&prefix, &policies, Some(until)).await {
-                Ok(()) => policies = self.base.policies(Freshness::default(), deadline).await?,
-                Err(error) => tracing::debug!(%error, prefix, "The leader will apply the policy"),
-            }
-        }
+        let policies = self.settle_policy(&prefix, index, deadline).await?;
         let value = ChangedPolicy {
             policy: details(&policies.value, &prefix),
             effect: None,
@@ -265,6 +253,39 @@ impl Files {
             index: policies.index,
             value,
         })
+    }
+
+    /// Validates the settings of a folder, for a command that changes more than its policy.
+    pub(crate) async fn plan_policy(
+        &self,
+        request: wire::SetPolicyRequest,
+        context: &RequestContext,
+    ) -> Result<ChangePolicy, ServiceError> {
+        let max_copies = self.base.settings().max_nodes_per_chunk;
+        let mut change = validate::policy_change(&self.base.limits, max_copies, request)?;
+        let policies = self.base.policies(Freshness::default(), context.deadline).await?;
+        let records_coverage = self.base.rules_context().records_coverage();
+        prefix::resolve(&mut change, &policies.value, records_coverage)?;
+        Ok(change)
+    }
+
+    /// Applies the change that was made at `index` to existing files for a moment, and returns the policies.
+    pub(crate) async fn settle_policy(
+        &self,
+        prefix: &str,
+        index: AppliedIndex,
+        deadline: Option<Instant>,
+    ) -> Result<At<Policies>, ServiceError> {
+        let policies = self.base.policies(local_at(index), deadline).await?;
+        let row = policies.value.0.get(prefix);
+        if row.is_some_and(|row| row.pending.is_some()) {
+            let until = clock::now() + APPLY_TIME.min(time_left(deadline) / 2);
+            match self.apply_policy(prefix, &policies, Some(until)).await {
+                Ok(()) => return self.base.policies(Freshness::default(), deadline).await,
+                Err(error) => tracing::debug!(%error, prefix, "The leader will apply the policy"),
+            }
+        }
+        Ok(policies)
     }
 
     async fn try_policy(
