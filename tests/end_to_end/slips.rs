@@ -1,6 +1,5 @@
 //! Requests with a mistake grant and destroy no more than they ask for.
 
-use std::time::Duration;
 
 use serde_json::json;
 use tempfile::TempDir;
@@ -119,7 +118,7 @@ async fn renewal_keeps_what_it_is_not_told_to_change() {
         ("client c --replace --all-files", 0, "client", false),
     ] {
         assert_eq!(run(&format!("cert {command}")).await, Some(code), "{command}");
-        let issued = Request::renewing(&directory.path().join("c.crt"), Duration::ZERO).unwrap();
+        let issued = Request::renewing(&directory.path().join("c.crt")).unwrap();
         assert!(
             issued.role.starts_with(role) && issued.role.contains("photos") == is_limited,
             "{command}: {}",
