@@ -24,6 +24,8 @@ pub const VOUCHER_KEY: &str = "voucher-key";
 pub const FOLLOWS: &str = "follows-cluster";
 /// Set by the coordinator for a node that has joined with an invitation.
 pub const JOINED: &str = "joined-by-invitation";
+/// The release of the node's program, such as `0.20.0`. Earlier ones do not name theirs.
+pub const RELEASE: &str = "release";
 /// Random id of the node's process.
 pub const INCARNATION: &str = "incarnation";
 /// Number of this registration among those of the process.

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use zephyrfs_client::Url;
+use zephyrfs_proto::capability::JOINED;
 use zephyrfs_proto::coordinator::CreateInvitationRequest;
+use zephyrfs_tls::joined::token_id_of;
 use zephyrfs_tls::{Invitation, read_certificates};
 
 use crate::exit::CliError;
@@ -16,24 +18,57 @@ const MAX_AUTHORITIES: usize = 8;
 
 #[derive(Debug, Args)]
 pub(crate) struct InviteArgs {
+    /// Name of the node, such as that of its owner. Another machine cannot take the name of a working node with it
+    #[arg(value_parser = values::id, conflicts_with_all = ["uses", "node"])]
+    name: Option<String>,
     /// Time in which the invitation can be used. Nodes that have joined stay
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = values::token_validity)]
     valid_for: Duration,
     /// Number of nodes that may join
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     uses: u32,
-    /// Zone of these nodes, whatever they claim
+    /// Zone of these nodes, whatever they claim; give all nodes of one home the same [default: NAME]
     #[arg(long, value_parser = values::id)]
     zone: Option<String>,
     /// Time for which these nodes may sleep before their chunks are copied, unless their owners declare another; at most coordinator.max_away
     #[arg(long, value_name = "DURATION", value_parser = values::maintenance_duration)]
     away_for: Option<Duration>,
-    /// Id of the node. With that of an existing one, it joins again with its chunks, and its earlier token ends
+    /// Instead of NAME, for a node that has lost its credentials: whoever uses the invitation becomes that node, and its earlier token ends
     #[arg(long, value_name = "ID", value_parser = values::id, conflicts_with = "uses")]
     node: Option<String>,
     /// gRPC address at which the nodes reach a replica; can be repeated [default: those of the current replicas; without grpc.public_addresses, the hosts of --endpoint]
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = address)]
     coordinator: Vec<String>,
+}
+
+/// The state of a name in the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum NameUse {
+    Free,
+    Taken,
+    /// A node has joined with it, but its token is gone.
+    Revoked,
+}
+
+impl NameUse {
+    async fn of(name: &str, session: &mut Session<'_>) -> Result<Self, CliError> {
+        let node = match session.send(session.api().node(name)).await {
+            Ok(response) => response.read()?,
+            Err(CliError::NotFound(_)) => return Ok(Self::Free),
+            Err(error) => return Err(error),
+        };
+        if !node.capabilities.contains_key(JOINED) {
+            return Ok(Self::Taken);
+        }
+        let own_token = token_id_of(name);
+        let mut pages = session.api().tokens();
+        while let Some(page) = session.next_page(&mut pages).await? {
+            if page.read()?.items.iter().any(|token| token.id == own_token) {
+                return Ok(Self::Taken);
+            }
+        }
+        Ok(Self::Revoked)
+    }
 }
 
 fn address(text: &str) -> Result<String, String> {
@@ -63,12 +98,20 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
             "{problem}; see `coordinator cluster init`"
         )));
     };
-    let node = args.node.unwrap_or_default();
+    let name_use = match &args.name {
+        Some(name) => Some(NameUse::of(name, session).await?),
+        None => None,
+    };
+    // An invitation that is bound to an id replaces that node's token. The coordinator refuses any other for an id that is taken.
+    let is_bound = args.node.is_some() || name_use == Some(NameUse::Revoked);
+    // A node that returns keeps its zone.
+    let own_zone = args.name.clone().filter(|_| !is_bound);
+    let node = args.name.or(args.node).unwrap_or_default();
     let body = CreateInvitationRequest {
         valid_for: format!("{}s", args.valid_for.as_secs()),
         uses: args.uses,
-        zone: args.zone.unwrap_or_default(),
-        node_id: node.clone(),
+        zone: args.zone.or(own_zone).unwrap_or_default(),
+        node_id: if is_bound { node.clone() } else { String::new() },
         away_for: args
             .away_for
             .map_or_else(String::new, |span| format!("{}s", span.as_secs())),
@@ -93,18 +136,21 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
             .map(|address| format!("https://{address}"))
             .collect(),
         token: created.token,
-        node,
+        node: node.clone(),
         authorities,
     };
     session.output.text(&(invitation.reveal() + "\n"))?;
     session.output.note(&display::escaped(&format!(
-        "run `store --join THIS_LINE --data DIR` on a machine that reaches {}; \
+        "run `sudo store join THIS_LINE /mnt/disk` on a machine that reaches {}; \
          `coordinator token revoke {}` withdraws the invitation",
         addresses.join(", "),
         created.id
     )));
-    session.output.note(
-        "only clients and storage nodes of version 0.18 or later can use a joined node; upgrade them first",
-    );
+    if name_use == Some(NameUse::Taken) {
+        session.output.note(&display::escaped(&format!(
+            "the node {node} exists, so this works only with its credentials. Choose another name for another machine. \
+             If {node} has lost its credentials, use `coordinator node invite --node {node}`"
+        )));
+    }
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use zephyrfs_client::api::{ApiCall, Json};
-use zephyrfs_proto::capability::{AWAY_FOR, TRAFFIC, TRAFFIC_EXHAUSTED, TRAFFIC_RESERVE, ZONE};
+use zephyrfs_proto::capability::{AWAY_FOR, RELEASE, TRAFFIC, TRAFFIC_EXHAUSTED, TRAFFIC_RESERVE, ZONE};
 use zephyrfs_proto::coordinator::NodeStats;
 use zephyrfs_proto::rest::{CheckStopResponse, NodeRecord, NodeRoute, NodeStateResponse, Success};
 
@@ -36,7 +36,7 @@ pub(crate) enum NodeAction {
         #[command(flatten)]
         list: ListArgs,
     },
-    /// Print an invitation, with which a volunteer starts `store --join`
+    /// Print an invitation, with which a volunteer runs `store join`
     Invite(crate::invite::InviteArgs),
     /// Show a node
     Show {
@@ -310,6 +310,7 @@ fn render_list(nodes: Vec<NodeRecord>) -> String {
         ("USED", Align::Right),
         ("CAPACITY", Align::Right),
         ("LAST HEARTBEAT", Align::Left),
+        ("RELEASE", Align::Left),
     ];
     let row = |node: NodeRecord| {
         let number = |number: fn(&NodeStats) -> String| current_stats(&node).map_or(EMPTY.to_owned(), number);
@@ -328,6 +329,7 @@ fn render_list(nodes: Vec<NodeRecord>) -> String {
             number(|stats| display::size(stats.storage_used)),
             display::size(node.storage_capacity),
             display::optional(node.last_heartbeat.as_deref()),
+            display::optional(node.capabilities.get(RELEASE).map(String::as_str)),
         ]
     };
     table::rows(&header, nodes.into_iter().map(row))

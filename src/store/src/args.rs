@@ -14,6 +14,10 @@ use zephyrfs_server::logging::{LogFormat, LogLevel};
 use zephyrfs_tls::CredentialArgs;
 
 use crate::control::OwnerCommand;
+use crate::setup::{JoinArgs, SetupCommand};
+
+/// The start of every invitation.
+pub(crate) const INVITATION_PREFIX: &str = "zfi1_";
 
 /// Storage node of ZephyrFS: keeps chunks as files, and serves them over HTTP
 ///
@@ -27,6 +31,12 @@ pub(crate) struct Args {
     /// Invitation from `coordinator node invite`. It replaces --coordinator and all credentials; keep it for later starts
     #[arg(long, env = "STORE_JOIN", value_name = "INVITATION", hide_env_values = true)]
     pub(crate) join: Option<String>,
+    /// End after joining, or after checking that the credentials work. `store join` uses this
+    #[arg(long, hide = true, requires = "join")]
+    pub(crate) join_only: bool,
+    /// Directory for a further copy of the credentials from --join, so that all disks can be replaced
+    #[arg(long, env = "STORE_STATE_DIR", value_name = "DIR")]
+    pub(crate) state_dir: Option<PathBuf>,
     /// Directory for chunks; repeat it for each disk
     #[arg(
         long,
@@ -100,6 +110,13 @@ pub(crate) struct Args {
     pub(crate) credentials: CredentialArgs,
 }
 
+impl Args {
+    /// Returns the directories that may have the credentials and the learned addresses.
+    pub(crate) fn directories(&self) -> Vec<PathBuf> {
+        self.state_dir.iter().chain(&self.data).cloned().collect()
+    }
+}
+
 /// Who may use the chunks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Access {
@@ -114,6 +131,8 @@ pub(crate) enum Access {
 pub(crate) enum Request {
     /// Run the storage node.
     Run(Box<Args>),
+    /// Set up a node on this machine.
+    Join(Box<JoinArgs>),
     /// Call the node that runs on this machine.
     Owner(OwnerCommand),
     /// Generate help for other programs.
@@ -134,6 +153,12 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Req
         .is_some_and(OwnerCommand::has_subcommand)
     {
         OwnerCommand::from_arg_matches(&matches).map(Request::Owner)
+    } else if matches
+        .subcommand_name()
+        .is_some_and(SetupCommand::has_subcommand)
+    {
+        let SetupCommand::Join(args) = SetupCommand::from_arg_matches(&matches)?;
+        Ok(Request::Join(Box::new(args)))
     } else if matches.subcommand_name().is_some() {
         HelpFiles::from_arg_matches(&matches).map(Request::Help)
     } else {
@@ -143,8 +168,11 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Req
 
 /// Errors quote a misplaced argument, and end up in logs.
 fn hide_invitation(error: clap::Error) -> clap::Error {
-    if error.use_stderr() && error.to_string().contains("zfi1_") {
-        command().error(error.kind(), "write the invitation after --join")
+    if error.use_stderr() && error.to_string().contains(INVITATION_PREFIX) {
+        command().error(
+            error.kind(),
+            "write the invitation after `store join`, or after --join",
+        )
     } else {
         error
     }
@@ -170,7 +198,8 @@ fn name_variable(mut error: clap::Error) -> clap::Error {
 
 /// Returns the definition of the command line.
 pub(crate) fn command() -> Command {
-    let others = HelpFiles::augment_subcommands(OwnerCommand::augment_subcommands(Command::new("store")));
+    let others = SetupCommand::augment_subcommands(Command::new("store"));
+    let others = HelpFiles::augment_subcommands(OwnerCommand::augment_subcommands(others));
     // Subcommands do not inherit the credentials, because they need none.
     let options = Args::command().mut_args(|arg| arg.global(false));
     options
@@ -194,7 +223,7 @@ fn coordinator(text: &str) -> Result<Uri, String> {
     Ok(uri)
 }
 
-fn address(text: &str) -> Result<String, String> {
+pub(crate) fn address(text: &str) -> Result<String, String> {
     let text = text.trim();
     let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
     let uri = format!("http://{rest}").parse::<Uri>().ok();
@@ -210,14 +239,14 @@ fn address(text: &str) -> Result<String, String> {
         .ok_or_else(|| "must be a host and a port, such as node1:9000".to_owned())
 }
 
-fn size(text: &str) -> Result<u64, String> {
+pub(crate) fn size(text: &str) -> Result<u64, String> {
     zephyrfs_runtime::size::parse(text)
         .filter(|size| *size > 0)
         .ok_or_else(|| "must be a size above zero, such as 500GB or 2TiB".to_owned())
 }
 
 /// A number without a unit is far too small, and would switch the node off.
-fn monthly_traffic(text: &str) -> Result<u64, String> {
+pub(crate) fn monthly_traffic(text: &str) -> Result<u64, String> {
     match size(text)? {
         ..1_000_000 => Err("must be at least 1MB; add a unit, as in 200GB".to_owned()),
         bytes => Ok(bytes),
@@ -259,7 +288,10 @@ mod tests {
         for wrong in [
             "store",
             "store --coordinator http://x:1 --data /a --monthly-traffic 200",
-            "store pause --data /a",
+            "store pause --for 0s",
+            "store join",
+            "store join line /a --max-size lots",
+            "store join /a --foreground",
             "store leave --cancel --no-wait --data /a",
             "store --data /a",
             "store --data /a completions bash",

@@ -2,7 +2,8 @@
 //!
 //! `disk` stores chunks durably and checks them, `node` knows what a storage node has to do, and `api` serves clients and other
 //! nodes. `follow` keeps up with the replicas, and keeps their backups. `reach` finds the addresses of a joined node.
-//! `traffic` enforces the limits of the node's owner, and `control` has the owner's page and commands. `program` starts and stops them.
+//! `traffic` enforces the limits of the node's owner, and `control` has the owner's page and commands. `program` starts and stops them,
+//! and `setup` installs the service.
 //!
 //! Internal: any release may change this crate.
 
@@ -22,6 +23,7 @@ mod node;
 mod program;
 mod reach;
 mod readiness;
+mod setup;
 #[cfg(test)]
 mod tests;
 mod traffic;

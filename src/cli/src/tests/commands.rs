@@ -103,7 +103,7 @@ fn unregistered_node_shows_no_outdated_usage() {
 fn nodes_are_formatted_as_list_and_details() {
     let node = json!({
         "node_id": "n1", "addresses": ["10.0.0.1:7000", "10.0.0.2:7000"], "storage_capacity": 107_374_182_400_i64,
-        "capabilities": { "zone": "z1", "rack": "r1" }, "status": "active",
+        "capabilities": { "zone": "z1", "rack": "r1", "release": "0.20.0" }, "status": "active",
         "registered_at": "2026-01-02T03:04:05Z", "last_heartbeat": "2026-01-02T03:05:05Z",
         "stats": { "storage_used": 1_073_741_824, "storage_available": 106_300_440_576_i64, "chunks_stored": 256,
             "bandwidth_up": 1024, "bandwidth_down": 0, "cpu_usage": 12.5, "memory_usage": 50.0,
@@ -115,15 +115,15 @@ fn nodes_are_formatted_as_list_and_details() {
     assert_eq!(
         run_against(&server(&list), "table", "node list").table(),
         concat!(
-            " NODE  STATUS    ZONE  ADDRESS             CHUNKS     USED   CAPACITY  LAST HEARTBEAT\n",
-            " n1    active    z1    10.0.0.1:7000 (+1)     256  1.0 GiB  100.0 GiB  2026-01-02T03:05:05Z\n",
-            " n2    inactive  -     -                        -        -        0 B  -\n",
+            " NODE  STATUS    ZONE  ADDRESS             CHUNKS     USED   CAPACITY  LAST HEARTBEAT        RELEASE\n",
+            " n1    active    z1    10.0.0.1:7000 (+1)     256  1.0 GiB  100.0 GiB  2026-01-02T03:05:05Z  0.20.0\n",
+            " n2    inactive  -     -                        -        -        0 B  -                     -\n",
         )
     );
     let shown = run_against(&server(&node), "table", "node show n1");
     for line in [
         " Addresses       10.0.0.1:7000, 10.0.0.2:7000",
-        " Capabilities    rack=r1, zone=z1",
+        " Capabilities    rack=r1, release=0.20.0, zone=z1",
         " Registered      2026-01-02T03:04:05Z",
         " Upload          1.0 KiB/s",
         " CPU             12.5 %",

@@ -10,7 +10,9 @@ use std::path::PathBuf;
 
 pub use manager::Manager;
 pub use service::Service;
-pub use system::{Account, Program, create_user, install_program, is_root, is_running, write_if_changed};
+pub use system::{
+    Account, Program, create_user, install_program, is_root, is_running, mount_unit, write_if_changed,
+};
 
 /// Reason why a unit cannot be installed or controlled.
 #[derive(Debug, thiserror::Error)]

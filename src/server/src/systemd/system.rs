@@ -21,6 +21,15 @@ pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
 
+/// Returns the name of the unit of a mount point, as a value in a unit file. systemd also tracks mounts that are not in fstab.
+///
+/// # Errors
+/// If `systemd-escape` fails.
+pub fn mount_unit(mount_point: &Path) -> Result<String, SystemdError> {
+    let mut command = Command::new("systemd-escape");
+    run(command.args(["--path", "--suffix=mount"]).arg(mount_point))
+}
+
 /// The ids of a user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Account {

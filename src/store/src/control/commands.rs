@@ -13,6 +13,7 @@ use super::address_file::{ControlAddress, FILE};
 use super::orders::Order;
 use super::report::{Report, Standing, printable};
 use super::server::{KEY, PROOF, has_secret};
+use crate::setup::{data_directory, service_directories};
 
 /// The node gives up on the coordinator well before this.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,7 +38,7 @@ pub(crate) enum OwnerCommand {
         #[command(flatten)]
         node: Location,
         /// Length of the pause, such as 2h or 3d
-        #[arg(long = "for", value_name = "TIME", value_parser = crate::args::duration)]
+        #[arg(long = "for", value_name = "TIME", default_value = "1d", value_parser = crate::args::duration)]
         length: Duration,
     },
     /// End a pause early
@@ -60,22 +61,29 @@ pub(crate) enum OwnerCommand {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Location {
-    /// A data directory of the running node
-    #[arg(
-        long,
-        env = "STORE_DATA",
-        value_name = "DIR",
-        value_delimiter = ',',
-        required = true
-    )]
+    /// A data directory of the running node [default: the service on this machine]
+    #[arg(long, env = "STORE_DATA", value_name = "DIR", value_delimiter = ',')]
     data: Vec<PathBuf>,
+}
+
+impl Location {
+    fn directories(&self) -> Vec<PathBuf> {
+        if self.data.is_empty() {
+            return service_directories();
+        }
+        let resolve = |named: &PathBuf| {
+            let inner = data_directory(named);
+            if inner.is_dir() { inner } else { named.clone() }
+        };
+        self.data.iter().map(resolve).collect()
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CommandError {
     #[error("no node is running in {}, or it is older than 0.19; start it, or name its directory with --data", .0.display())]
     NotRunning(PathBuf),
-    #[error("cannot read {}: {source}; run this command as the node's user", path.display())]
+    #[error("cannot read {}: {source}; run this command with sudo, or as the node's user", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
     #[error("the node does not answer: {0}")]
     Http(#[from] reqwest::Error),
@@ -97,7 +105,7 @@ impl OwnerCommand {
         | Self::Pause { node, .. }
         | Self::Resume { node }
         | Self::Leave { node, .. }) = self;
-        let (node, report) = RunningNode::find(&node.data).await?;
+        let (node, report) = RunningNode::find(&node.directories()).await?;
         match self {
             Self::Status { json: true, .. } => {
                 writeln!(output, "{}", serde_json::to_string_pretty(&report)?)?
@@ -147,7 +155,7 @@ impl OwnerCommand {
     }
 }
 
-fn print_status(node: &RunningNode, report: &Report, output: &mut impl Write) -> io::Result<()> {
+pub(crate) fn print_status(node: &RunningNode, report: &Report, output: &mut impl Write) -> io::Result<()> {
     let mut line = |label: &str, text: &str| writeln!(output, "{label:<11} {}", printable(text));
     line("Node", &report.node_id)?;
     for row in report.rows() {
@@ -179,7 +187,7 @@ async fn wait_until_drained(node: &RunningNode, output: &mut impl Write) -> Resu
     }
 }
 
-struct RunningNode {
+pub(crate) struct RunningNode {
     directory: PathBuf,
     address: ControlAddress,
     http: reqwest::Client,
@@ -187,7 +195,7 @@ struct RunningNode {
 
 impl RunningNode {
     /// Tries each directory, because a disk that has failed has the address of an earlier process.
-    async fn find(directories: &[PathBuf]) -> Result<(Self, Report), CommandError> {
+    pub(crate) async fn find(directories: &[PathBuf]) -> Result<(Self, Report), CommandError> {
         let mut failure = None;
         for directory in directories {
             let asking = async {

@@ -11,6 +11,7 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
 
 use crate::node::Node;
+use crate::reach::Reach;
 use crate::traffic::{Allowance, Flow};
 
 /// Maximum time for the coordinator, and for the disks. The owner most needs the report when one of them hangs.
@@ -18,13 +19,15 @@ const ANSWER_TIME: Duration = Duration::from_secs(4);
 
 /// The output of `store status --json`. Sizes are in bytes, and rates in bytes per second.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Report {
+pub(crate) struct Report {
     pub(super) node_id: String,
     #[serde(flatten)]
-    pub(super) standing: Standing,
+    pub(crate) standing: Standing,
+    /// `None` until the addresses are checked, which only joined nodes do.
+    pub(crate) reach: Option<Reach>,
     /// `None` until the chunks are counted.
     pub(super) stored: Option<Stored>,
-    pub(super) unusable_disks: Vec<String>,
+    pub(crate) unusable_disks: Vec<String>,
     pub(super) month: Flow,
     pub(super) monthly_traffic: Option<u64>,
     pub(super) allowance: Allowance,
@@ -44,7 +47,7 @@ pub(super) struct Stored {
 /// The node's state according to the coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
-pub(super) enum Standing {
+pub(crate) enum Standing {
     Active,
     Inactive,
     Paused,
@@ -72,7 +75,7 @@ pub(super) struct Row {
 }
 
 impl Report {
-    pub(super) async fn of(node: &Node) -> Self {
+    pub(super) async fn of(node: &Node, reach: Option<Reach>) -> Self {
         let (standing, usage) = tokio::join!(
             timeout(ANSWER_TIME, Box::pin(Standing::of(node))),
             timeout(ANSWER_TIME, node.on_disks(|disks| disks.usage()))
@@ -85,6 +88,7 @@ impl Report {
             standing: standing.unwrap_or_else(|error| Standing::Unknown {
                 reason: error.message().to_owned(),
             }),
+            reach,
             stored: usage.ok().and_then(Result::ok).flatten().map(|usage| Stored {
                 chunks: usage.chunks,
                 bytes: usage.used,
@@ -110,6 +114,14 @@ impl Report {
             _ => None,
         };
         let mut rows = vec![row("State", self.standing.describe(), progress)];
+        rows.extend(self.reach.as_ref().map(|reach| {
+            let text = match reach {
+                Reach::Direct { address } => format!("directly, at {address}"),
+                Reach::Relayed { relay } => format!("through the relay {relay}"),
+                Reach::Unreachable { advice } => format!("no; {advice}"),
+            };
+            row("Reachable", text, None)
+        }));
         rows.push(match self.stored {
             Some(Stored {
                 chunks,
@@ -227,7 +239,7 @@ impl Standing {
         }
     }
 
-    pub(super) fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             Self::Active => "active".to_owned(),
             Self::Inactive => "inactive: the coordinator has had no recent heartbeat".to_owned(),

@@ -15,17 +15,20 @@ use axum::response::{Html, IntoResponse as _, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use tokio::net::TcpListener;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use zephyrfs_runtime::{Throttle, clock};
 use zephyrfs_server::http::{self, AllowedHosts, ServerOptions};
+use zephyrfs_server::program::block_in_place;
+use zephyrfs_tls::write_whole;
 
 use super::address_file::{ControlAddress, FILE};
 use super::orders::Order;
 use super::page;
 use super::report::Report;
 use crate::node::Node;
+use crate::reach::Reach;
 
 /// Headers with the secrets of a [`ControlAddress`].
 pub(super) const KEY: &str = "control-key";
@@ -43,11 +46,25 @@ const PUBLISH_INTERVAL: Duration = Duration::from_millis(250);
 struct Control {
     node: Arc<Node>,
     address: ControlAddress,
+    reach: watch::Receiver<Option<Reach>>,
     shown: Mutex<Option<(Instant, Report)>>,
 }
 
+impl Control {
+    async fn report(&self) -> Report {
+        let reach = self.reach.borrow().clone();
+        Report::of(&self.node, reach).await
+    }
+}
+
 /// Serves until `stop` is cancelled. The node also runs without its page.
-pub(crate) async fn serve(node: Arc<Node>, port: u16, stop: CancellationToken) {
+pub(crate) async fn serve(
+    node: Arc<Node>,
+    port: u16,
+    state_dir: Option<PathBuf>,
+    reach: watch::Receiver<Option<Reach>>,
+    stop: CancellationToken,
+) {
     let (listener, port) = match bind(port).await {
         Ok(bound) => bound,
         Err(error) => {
@@ -58,8 +75,18 @@ pub(crate) async fn serve(node: Arc<Node>, port: u16, stop: CancellationToken) {
     let control = Arc::new(Control {
         node,
         address: ControlAddress::new(port),
+        reach,
         shown: Mutex::default(),
     });
+    if let Some(directory) = state_dir {
+        let write = || {
+            std::fs::create_dir_all(&directory)?;
+            write_whole(&directory.join(FILE), &control.address.to_line(), 0o600)
+        };
+        if let Err(error) = block_in_place(write).await {
+            tracing::warn!(%error, "Cannot write to the state directory, so `store status` needs a working disk");
+        }
+    }
     tracing::info!(url = control.address.url(), "Page for the node's owner ready");
     let app = Router::new()
         .route("/report", get(report))
@@ -167,7 +194,7 @@ async fn show(State(control): State<Arc<Control>>) -> Html<String> {
     let (at, report) = match shown.take().filter(|(at, _)| at.elapsed() < MAX_REPORT_AGE) {
         Some(recent) => recent,
         None => {
-            let report = Report::of(&control.node).await;
+            let report = control.report().await;
             (Instant::now(), report)
         }
     };
@@ -177,7 +204,7 @@ async fn show(State(control): State<Arc<Control>>) -> Html<String> {
 }
 
 async fn report(State(control): State<Arc<Control>>) -> Json<Report> {
-    Json(Report::of(&control.node).await)
+    Json(control.report().await)
 }
 
 async fn order(State(control): State<Arc<Control>>, Json(order): Json<Order>) -> (StatusCode, String) {

@@ -25,8 +25,9 @@ pub(crate) use error::DiskError;
 pub(crate) use file_system::LocalFileSystem;
 pub use file_system::{FileSystem, Lock, OpenFile, Space};
 pub(crate) use incoming::Incoming;
-pub(crate) use mount::Mounts;
+pub(crate) use mount::{Mount, Mounts, mount_point};
 pub(crate) use reader::{ChunkReader, PART, RangeReader};
+pub(crate) use volume::{LOCK, NEW_DISK};
 pub(crate) use watchdog::{MAX_OPERATIONS, TICK};
 
 pub(crate) use identity::node_id_on;

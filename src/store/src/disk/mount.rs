@@ -109,6 +109,12 @@ pub(super) fn level(path: &Path) -> io::Result<usize> {
     Ok(same.last().map_or(0, |point| level_of(point, true)))
 }
 
+/// Returns the mount point of the file system with `path`, which is absolute and has no symbolic links.
+pub(crate) fn mount_point(path: &Path) -> io::Result<PathBuf> {
+    let depth = level(path)?.div_ceil(2);
+    Ok(path.components().take(1 + depth).collect())
+}
+
 /// Returns a name for the storage from which a directory takes its space; `None` if the system does not tell.
 pub(super) fn pool(path: &Path) -> Option<String> {
     pool_in(&mount_table()?, &path.canonicalize().ok()?)

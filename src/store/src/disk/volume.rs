@@ -21,7 +21,9 @@ use super::mount::Mount;
 pub(super) const DAMAGED: &str = "damaged";
 
 /// An operator creates this file to accept a directory that looks like a missing disk.
-const NEW_DISK: &str = "new-disk";
+pub(crate) const NEW_DISK: &str = "new-disk";
+/// The process that uses the directory locks this file.
+pub(crate) const LOCK: &str = "lock";
 /// File with the newest state of the cluster that the node has seen.
 const SEEN: &str = "seen";
 
@@ -294,7 +296,7 @@ impl Volume {
         }
         let lock = self
             .files
-            .lock(&self.root.join("lock"))
+            .lock(&self.root.join(LOCK))
             .map_err(|error| match error.kind() {
                 ErrorKind::WouldBlock => DiskError::InUse {
                     path: self.root.clone(),

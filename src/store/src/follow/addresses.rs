@@ -47,7 +47,7 @@ pub(crate) async fn address_book(args: &Args, joined: Option<&Joined>) -> Addres
             timeout(args.disk_timeout, blocking(move || read(&path)))
         };
         // The checks of the disks report those that hang.
-        let copies = join_all(args.data.iter().map(read_in_time)).await;
+        let copies = join_all(args.directories().iter().map(read_in_time)).await;
         let newest = copies
             .into_iter()
             .flatten()

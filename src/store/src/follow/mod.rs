@@ -77,6 +77,8 @@ pub(crate) struct Follower {
     certificates: Option<Certificates>,
     book: AddressBook,
     lessons: Arc<Lessons>,
+    /// It gets the addresses too, so that they outlast the disks.
+    state_dir: Option<PathBuf>,
     /// Version of the directory in the last survey.
     version: Option<String>,
     /// The reached replicas that the node would still know after a restart.
@@ -95,6 +97,7 @@ impl Follower {
         certificates: Option<Certificates>,
         book: AddressBook,
         lessons: Arc<Lessons>,
+        state_dir: Option<PathBuf>,
     ) -> Self {
         Self {
             node,
@@ -104,6 +107,7 @@ impl Follower {
             stored: book.learned().reached.clone(),
             book,
             lessons,
+            state_dir,
             version: None,
             saved: None,
             reported: None,
@@ -215,7 +219,9 @@ impl Follower {
     }
 
     async fn save(&mut self) -> Result<(), FollowError> {
-        let current = (self.book.learned().clone(), usable_roots(self.node.disks()));
+        let mut roots = usable_roots(self.node.disks());
+        roots.extend(self.state_dir.clone());
+        let current = (self.book.learned().clone(), roots);
         if current.0.cluster_id.is_empty() || self.saved.as_ref() == Some(&current) {
             return Ok(());
         }

@@ -6,18 +6,17 @@ use zephyrfs_runtime::panics::blocking;
 use zephyrfs_tls::{Certificates, Credentials, Role, Subject, TlsFiles, Usage};
 
 use crate::args::{Access, Args};
-use crate::disk;
 use crate::error::StartError;
-use crate::join::Joined;
+use crate::join::{JoinError, Joined};
+use crate::setup::SetupError;
+use crate::{disk, follow};
 
 /// Reads the credentials or joins, and completes the id.
 pub(super) async fn identify(args: &mut Args) -> Result<(Credentials, Option<Joined>), StartError> {
     // An empty variable means no id.
     args.id.take_if(|id| id.is_empty());
-    if let Some(invitation) = &args.join {
-        // A missing scheme must not send the token without encryption.
-        args.coordinator = args.coordinator.iter().map(with_tls).collect();
-        let joined = Joined::start(invitation, args, id_on_disks(args).await).await?;
+    if args.join.is_some() {
+        let joined = join(args).await?;
         args.id = Some(joined.id().to_owned());
         return Ok((joined.credentials(), Some(joined)));
     }
@@ -31,6 +30,25 @@ pub(super) async fn identify(args: &mut Args) -> Result<(Credentials, Option<Joi
         args.id = Some(id_on_disks(args).await.unwrap_or(subject.name));
     }
     Ok((credentials, None))
+}
+
+async fn join(args: &mut Args) -> Result<Joined, JoinError> {
+    // A missing scheme must not send the token without encryption.
+    args.coordinator = args.coordinator.iter().map(with_tls).collect();
+    let invitation = args.join.as_deref().unwrap_or_default();
+    Joined::start(invitation, args, id_on_disks(args).await).await
+}
+
+/// Joins, and proves that a coordinator accepts the credentials, which may be old ones.
+pub(super) async fn join_only(mut args: Args) -> Result<(), SetupError> {
+    let mut joined = Box::pin(join(&mut args)).await?;
+    let book = follow::address_book(&args, Some(&joined)).await;
+    let links = follow::connect(book.in_use(), &joined.credentials()).map_err(JoinError::Links)?;
+    match joined.renew(&links.coordinators.uris()).await {
+        Ok(_) => Ok(()),
+        Err(error) if error.is_refusal() => Err(JoinError::Revoked(joined.id().to_owned()).into()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn with_tls(uri: &Uri) -> Uri {

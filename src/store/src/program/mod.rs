@@ -4,13 +4,14 @@ mod credentials;
 mod renewal;
 mod settings;
 
+use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use zephyrfs_agent::SharedLinks;
 use zephyrfs_relay::{NodeIdentity, Tunnels};
@@ -24,8 +25,9 @@ use crate::control::{self, OwnerCommand};
 use crate::disk::{self, FileSystem, LocalFileSystem};
 use crate::error::StartError;
 use crate::follow::{self, Follower};
-use crate::join::{Joined, Lessons};
+use crate::join::{Copies, Joined, Lessons};
 use crate::reach::{OwnAddress, Reacher};
+use crate::setup::{self, JoinArgs, SetupError};
 use crate::traffic::{Lan, Traffic};
 use crate::{api, assemble, node};
 use renewal::Renewal;
@@ -45,8 +47,17 @@ const SPARE_THREADS: usize = 8;
 
 /// Runs the storage node until a signal stops it.
 pub fn main() -> ExitCode {
-    let args = match args::parse(std::env::args_os()) {
+    execute(std::env::args_os().collect())
+}
+
+fn execute(arguments: Vec<OsString>) -> ExitCode {
+    let args = match args::parse(arguments) {
+        Ok(Request::Run(args)) if args.join_only => {
+            zephyrfs_runtime::files::keep_private();
+            return run_setup(Box::pin(credentials::join_only(*args)));
+        }
         Ok(Request::Run(args)) => *args,
+        Ok(Request::Join(args)) => return join(&args),
         Ok(Request::Owner(command)) => return run_command(&command),
         Ok(Request::Help(files)) => {
             return match files.generate(args::command(), &mut std::io::stdout()) {
@@ -73,6 +84,29 @@ pub fn main() -> ExitCode {
         Ok(Err(error)) => program::fail(&error),
         Err(error) => program::fail(&StartError::Runtime(error)),
     }
+}
+
+fn join(args: &JoinArgs) -> ExitCode {
+    if !args.foreground {
+        return run_setup(Box::pin(setup::install(args, &mut std::io::stdout())));
+    }
+    match setup::foreground_arguments(args) {
+        Ok(arguments) => execute(arguments),
+        Err(error) => fail_setup(&error),
+    }
+}
+
+fn run_setup(work: impl Future<Output = Result<(), SetupError>>) -> ExitCode {
+    match program::block_on(Threads::default(), work) {
+        Ok(Ok(())) => ExitCode::SUCCESS,
+        Ok(Err(error)) => fail_setup(&error),
+        Err(error) => program::fail_without_log(PROGRAM, &StartError::Runtime(error)),
+    }
+}
+
+fn fail_setup(error: &SetupError) -> ExitCode {
+    program::fail_without_log(PROGRAM, error);
+    error.code().into()
 }
 
 fn run_command(command: &OwnerCommand) -> ExitCode {
@@ -110,9 +144,12 @@ async fn run(mut args: Args) -> Result<(), StartError> {
     let tasks = Tasks::default();
     // Uploads need confirmations while the node stops, so this task ignores the stop.
     tasks.spawn(parts.confirming);
+    let (reach, shown_reach) = watch::channel(None);
     tasks.spawn(control::serve(
         Arc::clone(&parts.node),
         args.page_port,
+        args.state_dir.clone(),
+        shown_reach,
         tasks.stop_token(),
     ));
     if let Some(dns_ttl) = args.dns_ttl {
@@ -134,6 +171,7 @@ async fn run(mut args: Args) -> Result<(), StartError> {
         certificates.clone(),
         book,
         Arc::clone(&lessons),
+        args.state_dir.clone(),
     );
     tasks.spawn(follower.run());
     let (relayed_clients, relayed) = mpsc::channel(1);
@@ -153,10 +191,12 @@ async fn run(mut args: Args) -> Result<(), StartError> {
             links.clone(),
             credentials.clone(),
             Tunnels::new(identity, relayed_clients),
+            reach,
         );
         let (surveying, surveyed) = oneshot::channel();
         first_survey = Some(surveyed);
-        tasks.spawn(joined.keep_renewed(certificates.clone(), links.clone(), lessons));
+        let copies = Copies::new(Arc::clone(&parts.node), &args);
+        tasks.spawn(joined.keep_renewed(certificates.clone(), links.clone(), lessons, copies));
         tasks.spawn(reacher.run(surveying));
     }
     let options = settings::server(certificates.clone());

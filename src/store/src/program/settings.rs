@@ -91,6 +91,7 @@ fn capabilities(args: &Args) -> HashMap<String, String> {
         (capability::ZONE, args.zone.clone()),
         (capability::RACK, args.rack.clone()),
         (capability::HOST, Some(host)),
+        (capability::RELEASE, Some(env!("CARGO_PKG_VERSION").to_owned())),
         (capability::CHUNKS_HTTP, Some("1".to_owned())),
         (capability::FOLLOWS, Some("1".to_owned())),
         (capability::TICKETS, Some("1".to_owned())),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
@@ -30,6 +31,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 const TUNNEL_TIME: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_hours(1);
 
+/// The way in which others reach the node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "way", rename_all = "snake_case")]
+pub(crate) enum Reach {
+    Direct { address: String },
+    Relayed { relay: String },
+    Unreachable { advice: String },
+}
+
 /// Follows the addresses of a joined node.
 pub(crate) struct Reacher {
     node: Arc<Node>,
@@ -47,6 +57,8 @@ pub(crate) struct Reacher {
     /// The working address that the log has named last.
     announced: Option<Candidate>,
     warnings: Throttle,
+    /// The result for `store status`.
+    reach: watch::Sender<Option<Reach>>,
 }
 
 impl Reacher {
@@ -57,6 +69,7 @@ impl Reacher {
         links: SharedLinks,
         credentials: Credentials,
         tunnels: Tunnels,
+        reach: watch::Sender<Option<Reach>>,
     ) -> Self {
         Self {
             node,
@@ -70,6 +83,7 @@ impl Reacher {
             checks: BTreeMap::new(),
             announced: None,
             warnings: Throttle::new(WARNING_INTERVAL),
+            reach,
         }
     }
 
@@ -304,7 +318,29 @@ impl Reacher {
             ),
             None => {}
         }
+        self.reach.send_replace(Some(self.reach_at(working.clone())));
         self.announced = working;
+    }
+
+    fn reach_at(&self, working: Option<Candidate>) -> Reach {
+        match working {
+            Some(Candidate {
+                origin: Origin::Relay(relay),
+                ..
+            }) => Reach::Relayed { relay },
+            Some(Candidate { url, .. }) => Reach::Direct { address: url },
+            None => {
+                let port = self.own.listening.port();
+                let mut advice = format!(
+                    "open port {port} in the firewall and forward it in the router, or ask the operator for a relay"
+                );
+                let relays = describe_relays(&self.tunnels);
+                if !relays.is_empty() {
+                    advice += &format!(" ({relays})");
+                }
+                Reach::Unreachable { advice }
+            }
+        }
     }
 }
 
