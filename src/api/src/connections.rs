@@ -11,13 +11,14 @@ use std::time::Duration;
 use futures::Stream;
 use futures::stream::unfold;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep};
 use tonic::transport::server::Connected;
 use tracing::warn;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::clock;
+use zephyrfs_server::Listener;
 use zephyrfs_tls::{Acceptor as TlsAcceptor, ClientInfo, Port, ServerStream};
 
 use crate::batched_writes::BatchedWrites;
@@ -36,7 +37,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// send the HTTP/2 preface, including the handshake of TLS. `server` identifies the server in the log.
 pub fn incoming(
     server: &'static str,
-    listener: TcpListener,
+    listener: Listener,
     tls: TlsAcceptor,
     max: usize,
     preface_timeout: Duration,
@@ -60,7 +61,7 @@ pub fn incoming(
 
 struct Acceptor {
     server: &'static str,
-    listener: TcpListener,
+    listener: Listener,
     tls: TlsAcceptor,
     permits: Arc<Semaphore>,
     max: usize,
@@ -229,7 +230,13 @@ mod tests {
     async fn connection_above_limit_waits_until_another_closes() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let mut accepted = pin!(incoming("grpc", listener, plain(), 1, Duration::from_secs(60)));
+        let mut accepted = pin!(incoming(
+            "grpc",
+            listener.into(),
+            plain(),
+            1,
+            Duration::from_secs(60)
+        ));
         let _one = TcpStream::connect(address).await.unwrap();
         let _two = TcpStream::connect(address).await.unwrap();
         let first = accepted.next().await.unwrap().unwrap();
@@ -242,7 +249,13 @@ mod tests {
     async fn preface_timeout_ends_with_complete_preface() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let mut accepted = pin!(incoming("grpc", listener, plain(), 1, Duration::from_secs(60)));
+        let mut accepted = pin!(incoming(
+            "grpc",
+            listener.into(),
+            plain(),
+            1,
+            Duration::from_secs(60)
+        ));
         let mut client = TcpStream::connect(address).await.unwrap();
         let mut server = accepted.next().await.unwrap().unwrap();
         client.write_all(&[0; PREFACE_LENGTH - 1]).await.unwrap();
@@ -257,7 +270,13 @@ mod tests {
     async fn oldest_stranger_gives_way_at_the_limit() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let mut accepted = pin!(incoming("grpc", listener, plain(), 3, Duration::from_secs(60)));
+        let mut accepted = pin!(incoming(
+            "grpc",
+            listener.into(),
+            plain(),
+            3,
+            Duration::from_secs(60)
+        ));
         let mut open = async || {
             (
                 TcpStream::connect(address).await.unwrap(),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use aes_gcm_siv::{AeadInOut as _, Aes256GcmSiv, KeyInit as _};
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use ring::hmac;
-use ring::rand::SystemRandom;
+use ring::rand::{SecureRandom as _, SystemRandom};
 
 pub use master::{MasterSecret, WrappingKey};
 
@@ -96,16 +96,29 @@ pub enum CipherError {
     Forged,
 }
 
+/// Returns bytes for a new secret.
+///
+/// # Errors
+/// [`CipherError::NoRandomness`].
+pub fn random_bytes<const N: usize>() -> Result<[u8; N], CipherError> {
+    let mut bytes = [0; N];
+    let filled = SystemRandom::new().fill(&mut bytes);
+    filled.map(|()| bytes).map_err(|_| CipherError::NoRandomness)
+}
+
 impl EncryptionKey {
     /// Returns the text of a new key.
     ///
     /// # Errors
     /// [`CipherError::NoRandomness`].
     pub fn generate() -> Result<String, CipherError> {
-        let secret: [u8; 32] = ring::rand::generate(&SystemRandom::new())
-            .map_err(|_| CipherError::NoRandomness)?
-            .expose();
-        Ok(Self::derive(&secret, "").expose_text())
+        Ok(Self::from_secret(&random_bytes()?).expose_text())
+    }
+
+    /// Returns the key with this secret.
+    #[doc(hidden)]
+    pub fn from_secret(secret: &[u8; 32]) -> Self {
+        Self::derive(secret, "")
     }
 
     /// Returns the key with this secret, marked as one that the cluster keeps.

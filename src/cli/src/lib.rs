@@ -23,7 +23,7 @@ pub mod login;
 mod node;
 pub mod output;
 mod policy;
-mod question;
+pub mod question;
 mod renewal;
 mod repair;
 pub mod session;

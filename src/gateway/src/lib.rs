@@ -6,6 +6,7 @@
 
 mod args;
 mod credential;
+pub mod embedded;
 mod failure;
 mod files;
 mod forwarded;

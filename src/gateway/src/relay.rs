@@ -12,7 +12,7 @@ use zephyrfs_client::NodeClient;
 use zephyrfs_client::proxy::Proxy;
 use zephyrfs_relay::{Admission, DEFAULT_PORT, Relay, Settings};
 use zephyrfs_server::http::{ServerOptions, serve};
-use zephyrfs_server::{StopSignals, Tasks};
+use zephyrfs_server::{Listener, StopSignals, Tasks};
 use zephyrfs_tls::joined::RelayCredentials;
 
 use crate::args::CommonArgs;
@@ -72,9 +72,19 @@ pub(crate) fn start(
     let address = args
         .relay_listen
         .unwrap_or(SocketAddr::from((Ipv6Addr::UNSPECIFIED, DEFAULT_PORT)));
-    let listener = bind(address)?;
+    start_on(bind(address)?.into(), args, coordinators, registry, tasks)
+}
+
+/// Like [`start`], on a port that is open already.
+pub(crate) fn start_on(
+    listener: Listener,
+    args: &CommonArgs,
+    coordinators: Coordinators,
+    registry: &Registry,
+    tasks: &Tasks,
+) -> Result<(), StartError> {
     let settings = Settings {
-        ip: chosen_ip(address),
+        ip: args.relay_listen.and_then(chosen_ip),
         ports: args.relay_ports.clone(),
         connections: args.relay_connections.get(),
         rate: args.relay_rate,

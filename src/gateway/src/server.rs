@@ -169,16 +169,23 @@ impl Servers {
             None => Acceptor::plain(Port::Http),
         };
         let options = ServerOptions {
-            tls,
-            max_connections: MAX_CONNECTIONS,
-            write_timeout: WRITE_TIMEOUT,
             drain_timeout: self.shutdown_timeout,
-            ..ServerOptions::named(name)
+            ..options(name, tls)
         };
         let app = app.with_state(Arc::clone(&self.gateway));
         self.serving
             .push(serve(listener, app, options, self.stop.clone()).boxed_local());
         Ok(url)
+    }
+}
+
+/// Returns the limits of a listener.
+pub(crate) fn options(name: &'static str, tls: Acceptor) -> ServerOptions {
+    ServerOptions {
+        tls,
+        max_connections: MAX_CONNECTIONS,
+        write_timeout: WRITE_TIMEOUT,
+        ..ServerOptions::named(name)
     }
 }
 
@@ -191,7 +198,7 @@ pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {
     listen(chosen_ip(address), address.port()).map_err(|error| StartError::Listen(address, error))
 }
 
-fn cors(args: &Args) -> CorsLayer {
+pub(crate) fn cors(args: &Args) -> CorsLayer {
     CorsLayer::new()
         .allow_origin(args.cors_origin.clone())
         .allow_methods(Any)

@@ -6,7 +6,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio_rustls::rustls::server::Acceptor;
 
 /// First byte of every TLS connection.
-pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
+pub const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Real ones have less than 2 KiB, even with post-quantum keys.
 const MAX_BYTES: usize = 16 << 10;

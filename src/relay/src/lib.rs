@@ -14,6 +14,9 @@ mod server;
 mod tests;
 mod tunnels;
 
+pub use client_hello::TLS_HANDSHAKE;
+pub use limits::{Slot, Slots};
+pub use protocol::START_OF_NODES;
 pub use server::{Admission, Relay, Settings};
 pub use tunnels::{NodeIdentity, Tunnels};
 

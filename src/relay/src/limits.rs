@@ -14,7 +14,7 @@ const BURST: Duration = Duration::from_millis(100);
 
 /// Slots for connections. An address gets one only while it holds fewer than are free, so it always leaves some for others.
 #[derive(Debug, Clone)]
-pub(crate) struct Slots(Arc<Mutex<Counts>>);
+pub struct Slots(Arc<Mutex<Counts>>);
 
 #[derive(Debug)]
 struct Counts {
@@ -24,17 +24,19 @@ struct Counts {
 
 /// Dropping it frees the slot.
 #[derive(Debug)]
-pub(crate) struct Slot(Slots, IpAddr);
+pub struct Slot(Slots, IpAddr);
 
 impl Slots {
-    pub(crate) fn new(free: usize) -> Self {
+    /// Creates this number of free slots.
+    pub fn new(free: usize) -> Self {
         Self(Arc::new(Mutex::new(Counts {
             free,
             held: HashMap::new(),
         })))
     }
 
-    pub(crate) fn take(&self, address: IpAddr) -> Option<Slot> {
+    /// Takes a slot for a connection from this address; `None` if the address has its share.
+    pub fn take(&self, address: IpAddr) -> Option<Slot> {
         let mut counts = self.0.lock();
         let network = network_of(address);
         if counts.held.get(&network).copied().unwrap_or(0) >= counts.free {

@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use zephyrfs_runtime::panics::isolate;
+use zephyrfs_server::Listener;
 use zephyrfs_tls::Failures;
 use zephyrfs_tls::joined::RelayCredentials;
 
@@ -132,11 +133,11 @@ impl NodePort {
     /// Serves the node until it has left, or is no longer admitted. `listener` is its own port.
     pub(crate) async fn serve(self: Arc<Self>, relay: Arc<Relay>, listener: Option<TcpListener>) {
         let accepting = async {
-            let Some(listener) = listener else {
+            let Some(mut listener) = listener.map(Listener::from) else {
                 return std::future::pending::<()>().await;
             };
             loop {
-                let (stream, client) = relay.accept(&listener).await;
+                let (stream, client) = relay.accept(&mut listener).await;
                 self.start_client(&relay, stream, client, Vec::new());
             }
         };

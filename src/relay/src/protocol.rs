@@ -15,6 +15,9 @@ pub(crate) const TUNNEL: [u8; 8] = *b"ZFRELAYT";
 /// First bytes of a connection for a client. Its [`CallKey`] follows.
 pub(crate) const CALLBACK: [u8; 8] = *b"ZFRELAYC";
 
+/// First byte of both. A port that the relay shares with TLS servers recognizes its nodes by it.
+pub const START_OF_NODES: u8 = TUNNEL[0];
+
 /// Nodes accept this only on their tunnels, so a stranger cannot pass a relay's handshake on to a node's port.
 pub(crate) const ALPN: &[u8] = b"zephyrfs-relay/1";
 

@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::panics::isolate;
-use zephyrfs_server::listen;
+use zephyrfs_server::{Listener, listen};
 use zephyrfs_tls::joined::{RelayCredentials, server_name};
 use zephyrfs_tls::{Failures, KEEPALIVE_INTERVAL, to_pem, unverified};
 
@@ -132,9 +132,10 @@ impl Relay {
     }
 
     /// Accepts the connections of nodes and clients for ever.
-    pub async fn serve(self: Arc<Self>, listener: TcpListener) {
+    pub async fn serve(self: Arc<Self>, listener: impl Into<Listener>) {
+        let mut listener = listener.into();
         loop {
-            let (stream, address) = self.accept(&listener).await;
+            let (stream, address) = self.accept(&mut listener).await;
             let is_known = self
                 .ports
                 .lock()
@@ -155,7 +156,7 @@ impl Relay {
     }
 
     /// Returns the next connection, prepared to carry another one.
-    pub(crate) async fn accept(&self, listener: &TcpListener) -> (TcpStream, SocketAddr) {
+    pub(crate) async fn accept(&self, listener: &mut Listener) -> (TcpStream, SocketAddr) {
         let keepalive = TcpKeepalive::new()
             .with_time(KEEPALIVE_INTERVAL)
             .with_interval(KEEPALIVE_INTERVAL);

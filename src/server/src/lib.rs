@@ -18,7 +18,7 @@ pub mod systemd;
 mod tasks;
 
 pub use certificates::CertificateReloader;
-pub use listen::listen;
+pub use listen::{Listener, listen};
 pub use service_manager::report_started;
 pub use signals::{CommandSignals, DeferredStop, SignalThread, StopSignal, StopSignals};
 pub use tasks::Tasks;

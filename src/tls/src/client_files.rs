@@ -14,6 +14,7 @@ use rustls::{
     ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore, SignatureScheme, WantsVerifier,
 };
 
+use crate::alpn;
 use crate::error::TlsError;
 use crate::files::{certificates, private_key, read};
 use crate::loaded::may_identify;
@@ -47,7 +48,9 @@ impl ClientFiles {
         authorities: Option<TrustedAuthorities>,
         protocol: &str,
     ) -> Result<ClientConfig, TlsError> {
+        let mut protocols = vec![protocol.as_bytes().to_owned()];
         let builder = if let Some(current) = authorities {
+            protocols.push(alpn::CLUSTER_CA.to_owned());
             builder()?
                 .dangerous()
                 .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(Trust::File(current))))
@@ -58,7 +61,7 @@ impl ClientFiles {
             builder()?.with_root_certificates(roots)
         };
         let mut config = self.identify(builder)?;
-        config.alpn_protocols = vec![protocol.as_bytes().to_owned()];
+        config.alpn_protocols = protocols;
         Ok(config)
     }
 

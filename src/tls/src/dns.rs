@@ -5,8 +5,8 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::net::{IpAddr, ToSocketAddrs as _};
-use std::sync::LazyLock;
+use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _};
+use std::sync::{LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -19,6 +19,8 @@ const MAX_NAMES: usize = 4_096;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 static NAMES: LazyLock<Names> = LazyLock::new(Names::default);
+
+static OWN_HOST: OnceLock<String> = OnceLock::new();
 
 /// A host name has no known address.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -34,11 +36,20 @@ pub struct DnsError {
 /// # Errors
 /// If the name was never resolved.
 pub async fn resolve(host: &str, limit: Duration) -> Result<Vec<IpAddr>, DnsError> {
+    if OWN_HOST.get().is_some_and(|own| own == host) {
+        return Ok(vec![Ipv4Addr::LOCALHOST.into()]);
+    }
     if let Ok(address) = host.trim_matches(['[', ']']).parse() {
         return Ok(vec![address]);
     }
 
     NAMES.resolve(host, limit, look_up).await
+}
+
+/// Makes this process reach its own public name through loopback, because many home routers cannot turn a connection around.
+/// Only the first call has an effect.
+pub fn set_own_host(host: &str) {
+    OWN_HOST.get_or_init(|| host.to_owned());
 }
 
 /// Looks a host up from now on, so that a failover to it works during an outage of DNS. Only for configured hosts: each takes a thread.

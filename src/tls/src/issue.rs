@@ -30,6 +30,9 @@ const CLOCK_TOLERANCE: Duration = Duration::from_hours(1);
 /// The last second of the year 9999, which RFC 5280 reserves for certificates without an end.
 const NO_END: Duration = Duration::from_secs(253_402_300_799);
 
+/// The bytes before the secret in an Ed25519 key (RFC 8410).
+const ED25519_PKCS8_HEADER: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+
 /// A certificate and its key, both in PEM format.
 pub struct Issued {
     /// The certificate.
@@ -136,16 +139,40 @@ impl Authority {
     /// # Errors
     /// [`TlsError`].
     pub fn create_for(name: &str, valid_for: Duration) -> Result<Issued, TlsError> {
+        let now = OffsetDateTime::now_utc();
+        Self::with_key(
+            name,
+            &new_key()?,
+            now - CLOCK_TOLERANCE,
+            end_after(now, valid_for),
+        )
+    }
+
+    /// Returns an authority without an end that depends only on its name and a secret.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn derive(name: &str, secret: &[u8; 32]) -> Result<Issued, TlsError> {
+        let key = KeyPair::try_from([ED25519_PKCS8_HEADER, secret].concat())?;
+        let begin = OffsetDateTime::UNIX_EPOCH;
+        Self::with_key(name, &key, begin, begin + NO_END)
+    }
+
+    fn with_key(
+        name: &str,
+        key: &KeyPair,
+        begin: OffsetDateTime,
+        end: OffsetDateTime,
+    ) -> Result<Issued, TlsError> {
         let mut params = CertificateParams::new(Vec::new())?;
         params.distinguished_name = distinguished_name(name, None);
         // With a limit on the path, OpenSSL and Go would refuse the certificates of its successor.
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let now = OffsetDateTime::now_utc();
-        (params.not_before, params.not_after) = (now - CLOCK_TOLERANCE, end_after(now, valid_for));
-        let key = new_key()?;
+        params.not_before = begin;
+        params.not_after = end;
         Ok(Issued {
-            certificate: params.self_signed(&key)?.pem(),
+            certificate: params.self_signed(key)?.pem(),
             key: key.serialize_pem(),
         })
     }

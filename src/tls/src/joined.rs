@@ -15,9 +15,16 @@ use crate::issue::{Authority, new_key};
 use crate::loaded::Validity;
 use crate::succession::key_id;
 
+const DOMAIN: &str = ".node.invalid";
+
 /// Returns the only name in the certificate of a node.
 pub fn server_name(node: &str) -> String {
-    format!("{}.node.invalid", &blake3::hash(node.as_bytes()).to_hex()[..60])
+    format!("{}{DOMAIN}", &blake3::hash(node.as_bytes()).to_hex()[..60])
+}
+
+/// Returns true if a name has the form of [`server_name`].
+pub fn is_server_name(name: &str) -> bool {
+    name.ends_with(DOMAIN)
 }
 
 /// Returns the id of the token of a node.

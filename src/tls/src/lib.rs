@@ -8,6 +8,7 @@
 //! Internal: any release may change this crate, except for what `zephyrfs-client` exposes.
 
 mod accept;
+pub mod alpn;
 mod certificates;
 mod chunk_ticket;
 mod client_files;

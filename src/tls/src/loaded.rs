@@ -11,6 +11,7 @@ use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVeri
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::parse_x509_certificate;
 
+use crate::alpn;
 use crate::error::TlsError;
 use crate::files::{Contents, TlsFiles, Usage, certificates, private_key};
 use crate::revocation::{Revoked, RevokingVerifier};
@@ -138,7 +139,7 @@ impl<'f> Identity<'f> {
             .with_root_certificates(Arc::clone(&authorities.roots))
             .with_client_auth_cert(self.chain.clone(), self.key.clone_key())
             .map_err(|error| self.error(&error))?;
-        config.alpn_protocols = vec![b"h2".to_vec()];
+        config.alpn_protocols = vec![b"h2".to_vec(), alpn::REPLICA.to_vec()];
         Ok(Arc::new(config))
     }
 }

@@ -39,7 +39,7 @@ pub async fn serve_recovery(
     collector: Arc<Collector>,
 ) -> Result<(), ServeError> {
     let service = service_fn(move |request| answer(Arc::clone(&collector), request));
-    let connections = incoming("recovery", listener, tls, MAX_CONNECTIONS, TIMEOUT);
+    let connections = incoming("recovery", listener.into(), tls, MAX_CONNECTIONS, TIMEOUT);
     let server = Server::builder()
         .max_concurrent_streams(MAX_STREAMS)
         .timeout(TIMEOUT);

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::http::{Request, Response};
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
@@ -20,6 +19,7 @@ use tonic_health::server::HealthReporter;
 use tower::Layer;
 use tracing::warn;
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorServiceServer;
+use zephyrfs_server::Listener;
 use zephyrfs_service::Service;
 use zephyrfs_tls::{Acceptor, Port};
 
@@ -116,7 +116,7 @@ pub enum ServeError {
 /// # Errors
 /// [`ServeError`].
 pub async fn serve<L, B>(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     service: Arc<Service>,
     checks: HealthChecks,
     options: Options,
@@ -148,7 +148,7 @@ where
         .http2_keepalive_timeout(Some(options.keepalive_timeout));
     let connections = incoming(
         "grpc",
-        listener,
+        listener.into(),
         options.tls,
         options.max_connections,
         options.greeting_timeout,

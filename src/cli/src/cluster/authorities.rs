@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use zephyrfs_core::health::first_names;
 use zephyrfs_proto::rest::ClusterStatus;
 use zephyrfs_tls::succession::{is_signed_by, key_id};
-use zephyrfs_tls::{Authority, Issued, REPLICA, Subject, from_pem, read_certificates, to_pem};
+use zephyrfs_tls::{Authority, Issued, REPLICA, Subject, TlsError, from_pem, read_certificates, to_pem};
 
 use super::dependents::{describe, refuse_unless_forced};
 use super::folder::{ClusterFolder, GATEWAY, OPERATOR, local};
@@ -34,6 +34,15 @@ pub(super) fn replace(folder: &ClusterFolder, output: &mut Output<'_>) -> Result
         folder.write_keys_of(replica)?;
     }
     folder.write_operator_keys()?;
+    if let (Some(hub), Some(kit)) = (layout.hub(), folder.kit()?) {
+        folder.operator_login(hub)?.save()?;
+        return output.text(&format!(
+            "{}The old kit no longer works.\n{}Then: coordinator cluster retire-ca --dir {}\n",
+            kit.notice(),
+            copy_steps(folder, &layout),
+            folder.dir.display()
+        ));
+    }
     output.text(&format!(
         "Give users the new {1}. If the old CA is from before 0.19, other programs such as curl need it first.\n\
          {0}Renew the users' certificates with `coordinator cert ... --replace`.\n\
@@ -55,7 +64,13 @@ pub(super) fn copy_steps(folder: &ClusterFolder, layout: &Layout) -> String {
             replica.host
         )
     };
-    layout.hosts.iter().map(step).collect()
+    // A hub runs in its folder.
+    layout
+        .hosts
+        .iter()
+        .filter(|replica| !replica.is_hub)
+        .map(step)
+        .collect()
 }
 
 fn certificates(folder: &ClusterFolder, name: &str) -> Result<Vec<Vec<u8>>, CliError> {
@@ -67,9 +82,16 @@ fn first_certificate(folder: &ClusterFolder, name: &str) -> Result<Vec<u8>, CliE
 }
 
 fn create_successors(folder: &ClusterFolder) -> Result<(), CliError> {
-    let (mut main, main_endorsement) = successor(folder, "ca/ca", "ZephyrFS")?;
+    let kit = folder.kit()?.map(|kit| kit.with_new_authorities()).transpose()?;
+    let (main, of_nodes) = match &kit {
+        Some(kit) => (kit.main_ca(), kit.node_ca()),
+        None => (successor("ZephyrFS"), successor(NODE_AUTHORITY_NAME)),
+    };
+    let mut main = main.map_err(local)?;
+    let main_endorsement = endorse(folder, "ca/ca", &main)?;
     main.certificate += &folder.read("ca/ca.crt")?;
-    let (mut of_nodes, endorsement) = successor(folder, "ca/node-ca", NODE_AUTHORITY_NAME)?;
+    let mut of_nodes = of_nodes.map_err(local)?;
+    let endorsement = endorse(folder, "ca/node-ca", &of_nodes)?;
     of_nodes.certificate += &(endorsement + &folder.read("ca/node-ca.crt")?);
     let chain_file = format!("ca/{ENDORSEMENTS}.crt");
     let mut chain = main_endorsement;
@@ -83,19 +105,22 @@ fn create_successors(folder: &ClusterFolder) -> Result<(), CliError> {
     }
     folder.write(&chain_file, &chain)?;
     folder.write_pair("ca/node-ca", &of_nodes)?;
-    folder.write_pair("ca/ca", &main)
+    folder.write_pair("ca/ca", &main)?;
+    kit.map_or(Ok(()), |kit| folder.write_kit(&kit))
 }
 
-/// Returns a new CA, and its endorsement by the one in these files.
-fn successor(folder: &ClusterFolder, files: &str, name: &str) -> Result<(Issued, String), CliError> {
+/// Some clients look for an issuer only by its name, so a successor gets another one.
+fn successor(name: &str) -> Result<Issued, TlsError> {
+    let now = humantime::format_rfc3339_millis(SystemTime::now());
+    Authority::create(&format!("{name} {now}"))
+}
+
+/// Returns the endorsement of a new CA by the one in these files.
+fn endorse(folder: &ClusterFolder, files: &str, new: &Issued) -> Result<String, CliError> {
     let certificate = folder.read(&format!("{files}.crt"))?;
     let old = Authority::from_pem(&certificate, &folder.read(&format!("{files}.key"))?).map_err(local)?;
     old.check().map_err(local)?;
-    // Some clients look for an issuer only by its name.
-    let name = format!("{name} {}", humantime::format_rfc3339_millis(SystemTime::now()));
-    let new = Authority::create(&name).map_err(local)?;
-    let endorsement = old.endorse(&from_pem(&new.certificate).concat()).map_err(local)?;
-    Ok((new, endorsement))
+    old.endorse(&from_pem(&new.certificate).concat()).map_err(local)
 }
 
 pub(super) async fn retire(

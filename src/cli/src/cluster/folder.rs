@@ -1,12 +1,14 @@
 //! The folder of `coordinator cluster init`. Its subfolder `ca` has everything from which the others can be written again.
 
 use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::io;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use zephyrfs_client::{CredentialArgs, EncryptionKey, read_key};
 use zephyrfs_runtime::text;
+use zephyrfs_server::systemd::is_root;
 use zephyrfs_tls::joined::NodeAuthority;
 use zephyrfs_tls::{GATEWAY_CREDENTIAL, Issued, REPLICA, Request, Role, write_whole};
 
@@ -40,6 +42,18 @@ pub(super) fn read_text(path: &Path) -> Result<String, CliError> {
     text::read_file(path).map_err(|error| local(format_args!("cannot read {}: {error}", path.display())))
 }
 
+/// Root writes into the folder of a hub, whose service must be able to read the new file.
+fn give_to_owner_of_folder(path: &Path) -> io::Result<()> {
+    if !is_root() {
+        return Ok(());
+    }
+    let folder = std::path::absolute(path)?.with_file_name("").metadata()?;
+    if folder.uid() == path.symlink_metadata()?.uid() {
+        return Ok(());
+    }
+    lchown(path, Some(folder.uid()), Some(folder.gid()))
+}
+
 impl ClusterFolder {
     /// Returns the path of a file or folder in it.
     pub fn path(&self, name: &str) -> PathBuf {
@@ -59,9 +73,16 @@ impl ClusterFolder {
         read_text(&self.path(name))
     }
 
-    pub(super) fn write(&self, name: &str, content: &str) -> Result<(), CliError> {
+    /// Replaces a file, and creates its folder. Keys get a private mode.
+    ///
+    /// # Errors
+    /// `Local` if it cannot be written.
+    pub fn write(&self, name: &str, content: &str) -> Result<(), CliError> {
         let path = self.path(name);
-        let mode = if path.extension() == Some("key".as_ref()) {
+        let mode = if path
+            .extension()
+            .is_some_and(|extension| extension == "key" || extension == "pem")
+        {
             0o600
         } else {
             0o644
@@ -71,6 +92,7 @@ impl ClusterFolder {
             .mode(0o700)
             .create(path.with_file_name(""))
             .and_then(|()| write_whole(&path, content, mode))
+            .and_then(|()| give_to_owner_of_folder(&path))
             .map_err(|error| cannot_write(&path, &error))
     }
 

@@ -15,6 +15,9 @@ const DEFAULT_PORT: u16 = 8080;
 const REST: u16 = 10;
 const HEALTH: u16 = 11;
 const PEERS: u16 = 12;
+const HTTPS_PORT: u16 = 443;
+/// Marks a hub in the list of replicas.
+const HUB_SCHEME: &str = "hub://";
 /// Limit of the setting `cluster.replicas`.
 const MAX_REPLICAS: usize = 15;
 
@@ -27,6 +30,8 @@ pub struct Host {
     /// Host name or IP address.
     pub host: String,
     port: Option<u16>,
+    /// All its servers share the port.
+    pub(super) is_hub: bool,
 }
 
 impl FromStr for Host {
@@ -60,6 +65,7 @@ impl FromStr for Host {
             name,
             host: host.to_owned(),
             port,
+            is_hub: false,
         })
     }
 }
@@ -68,13 +74,20 @@ impl TryFrom<String> for Host {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        text.parse()
+        let Some(address) = text.strip_prefix(HUB_SCHEME) else {
+            return text.parse();
+        };
+        let (host, port) = address.rsplit_once(':').ok_or("a hub needs a port")?;
+        let port = port.parse().map_err(|_| "a hub needs a port")?;
+        Ok(host.parse::<Self>()?.as_hub(port))
     }
 }
 
 impl From<Host> for String {
     fn from(host: Host) -> Self {
-        if host.port.is_some() {
+        if host.is_hub {
+            format!("{HUB_SCHEME}{}", host.address())
+        } else if host.port.is_some() {
             host.address()
         } else {
             host.host
@@ -84,7 +97,31 @@ impl From<Host> for String {
 
 impl Host {
     fn port(&self, offset: u16) -> u16 {
-        self.port.unwrap_or(DEFAULT_PORT) + offset
+        let distance = if self.is_hub { 0 } else { offset };
+        self.grpc_port() + distance
+    }
+
+    /// Returns the port of the gRPC API, which on a hub is the only one.
+    pub fn grpc_port(&self) -> u16 {
+        self.port.unwrap_or(DEFAULT_PORT)
+    }
+
+    /// Returns this host as a hub on a port.
+    #[must_use]
+    pub fn as_hub(&self, port: u16) -> Self {
+        Self {
+            port: Some(port),
+            is_hub: true,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the URL of the REST API, which on a hub is that of all HTTP APIs.
+    pub fn url(&self) -> String {
+        match self.port(REST) {
+            HTTPS_PORT => format!("https://{}", self.host),
+            port => format!("https://{}:{port}", self.host),
+        }
     }
 
     /// Returns `host:port` of the gRPC API.
@@ -117,6 +154,10 @@ impl Layout {
             .clone()
     }
 
+    pub(super) fn hub(&self) -> Option<&Host> {
+        self.hosts.iter().find(|replica| replica.is_hub)
+    }
+
     fn addresses(&self, scheme: &str, offset: u16) -> Vec<String> {
         let address = |replica: &Host| format!("{scheme}{}:{}", replica.host, replica.port(offset));
         self.hosts.iter().map(address).collect()
@@ -129,9 +170,10 @@ impl Layout {
             )));
         }
         let mut seen = BTreeSet::new();
-        let mut all = [0, REST, HEALTH, PEERS]
-            .into_iter()
-            .flat_map(|offset| self.addresses("", offset));
+        let mut all = self.hosts.iter().flat_map(|replica| {
+            let ports = BTreeSet::from([0, REST, HEALTH, PEERS].map(|offset| replica.port(offset)));
+            ports.into_iter().map(|port| format!("{}:{port}", replica.host))
+        });
         match all.find(|address| !seen.insert(address.clone())) {
             Some(twice) => Err(CliError::Local(format!(
                 "two replicas would use {twice}; on one host, give them ports such as :8080, :8180 and :8280"
@@ -159,23 +201,40 @@ impl Layout {
         let Host { name, host, .. } = replica;
         let [port, rest, health, peer_port] = [0, REST, HEALTH, PEERS].map(|offset| replica.port(offset));
         let [replicas, peers, public_addresses] = self.member_lines();
+        // A hub ignores the other ports, which only must not clash.
+        let own = |port: u16| if replica.is_hub { 0 } else { port };
         let engine = if self.postgres {
             "database:\n  type: postgres".to_owned()
         } else {
-            format!("{replicas}\n{peers}\n  can_grow: true\n  peer_port: {peer_port}")
+            format!(
+                "{replicas}\n{peers}\n  can_grow: true\n  peer_port: {}",
+                own(peer_port)
+            )
         };
+        let mut grpc = format!("  port: {port}\n{public_addresses}");
+        let mut http = format!("  port: {}", own(rest));
+        if let Some(hub) = self.hub() {
+            grpc += &format!("\n  relays: [{:?}]", hub.address());
+            http += &format!("\n  file_manager_url: {:?}", hub.url());
+        }
+        let mut introduction = "Run `coordinator` in this folder. It keeps its data in ./data.";
+        if replica.is_hub {
+            introduction = "Settings of the hub. Restart it after a change.";
+            // Its own gateway calls from there, and names its callers.
+            http += "\n  trusted_proxies: [\"127.0.0.1\", \"::1\"]";
+        }
+        let health = own(health);
         format!(
             "\
-# Run `coordinator` in this folder. It keeps its data in ./data.
+# {introduction}
 cluster:
   name: {name:?}
   advertise: \"{host}:{peer_port}\"
 {engine}
 grpc:
-  port: {port}
-{public_addresses}
+{grpc}
 http:
-  port: {rest}
+{http}
 health:
   metrics_port: {health}
 backup:

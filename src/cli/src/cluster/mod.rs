@@ -4,7 +4,9 @@ mod authorities;
 mod complete;
 mod dependents;
 mod folder;
+mod hub;
 mod init;
+mod kit;
 mod layout;
 mod renew;
 mod status;
@@ -23,6 +25,8 @@ use crate::values;
 
 use dependents::Removal;
 pub use folder::ClusterFolder;
+pub use hub::GATEWAY_KEY;
+pub use kit::{InvalidKit, Kit};
 pub use layout::{Host, Layout};
 pub(crate) use status::render;
 

@@ -37,6 +37,15 @@ pub(crate) enum AppError {
     /// The certificates cannot be used.
     #[error(transparent)]
     Tls(#[from] zephyrfs_tls::TlsError),
+    /// The public certificate of a hub cannot be used.
+    #[error(transparent)]
+    PublicCertificate(#[from] zephyrfs_hub::CertificateError),
+    /// The gateway of a hub cannot start.
+    #[error(transparent)]
+    Gateway(#[from] zephyrfs_gateway::embedded::EmbeddedError),
+    /// A new hub cannot record that it has data.
+    #[error("cannot delete {}: {source}", path.display())]
+    Marker { path: PathBuf, source: io::Error },
     /// The settings for backups are invalid.
     #[error(transparent)]
     Backup(#[from] zephyrfs_service::backups::BackupError),

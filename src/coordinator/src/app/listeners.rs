@@ -3,8 +3,7 @@
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 
-use tokio::net::TcpListener;
-use zephyrfs_server::listen;
+use zephyrfs_server::{Listener, listen};
 
 use super::error::AppError;
 use crate::config::Config;
@@ -12,15 +11,16 @@ use crate::config::Config;
 /// Listeners of the process.
 pub(super) struct Listeners {
     pub(super) apis: ApiListeners,
-    pub(super) health: TcpListener,
+    /// `None` on a hub, whose site has the health checks.
+    pub(super) health: Option<Listener>,
     /// Listener for peers; `None` with a single replica or PostgreSQL.
-    pub(super) peers: Option<TcpListener>,
+    pub(super) peers: Option<Listener>,
 }
 
 /// Listeners for nodes and clients.
 pub(super) struct ApiListeners {
-    pub(super) grpc: TcpListener,
-    pub(super) rest: Option<TcpListener>,
+    pub(super) grpc: Listener,
+    pub(super) rest: Option<Listener>,
 }
 
 /// Actual ports of the listeners. The configured ones can be 0.
@@ -78,14 +78,18 @@ impl Listeners {
         } else {
             None
         };
-        Ok(Self { apis, health, peers })
+        Ok(Self {
+            apis,
+            health: Some(health),
+            peers,
+        })
     }
 
     pub(super) fn ports(&self) -> BoundPorts {
         BoundPorts {
             grpc: port_of(&self.apis.grpc),
             rest: self.apis.rest.as_ref().and_then(port_of),
-            health: port_of(&self.health),
+            health: self.health.as_ref().and_then(port_of),
             peers: self.peers.as_ref().and_then(port_of),
         }
     }
@@ -96,8 +100,8 @@ fn bind(
     variable: &'static str,
     port: u16,
     address: Option<IpAddr>,
-) -> Result<TcpListener, AppError> {
-    listen(address, port).map_err(|source| {
+) -> Result<Listener, AppError> {
+    listen(address, port).map(Listener::from).map_err(|source| {
         if source.kind() == io::ErrorKind::AddrInUse {
             AppError::PortTaken { key, port, variable }
         } else {
@@ -106,6 +110,6 @@ fn bind(
     })
 }
 
-fn port_of(listener: &TcpListener) -> Option<u16> {
+fn port_of(listener: &Listener) -> Option<u16> {
     listener.local_addr().ok().map(|address| address.port())
 }

@@ -6,6 +6,7 @@ mod descriptors;
 mod disk_space;
 mod error;
 mod exposure;
+mod hub;
 mod keys;
 mod listeners;
 mod memory;
@@ -19,6 +20,7 @@ mod start_report;
 mod task_groups;
 mod tls;
 
+pub(crate) use hub::HubOptions;
 pub(crate) use origin::database_origin;
 
 use std::num::NonZero;
@@ -33,7 +35,7 @@ use error::AppError;
 pub(crate) use tls::Tls;
 
 /// Runs the server until a signal stops it.
-pub(crate) fn run(args: &ConfigArgs, signals: SignalThread) -> ExitCode {
+pub(crate) fn run(args: &ConfigArgs, hub: Option<&HubOptions>, signals: SignalThread) -> ExitCode {
     let environment = config::process::environment();
     let host_name = config::process::host_name();
     let sources = Sources {
@@ -48,13 +50,13 @@ pub(crate) fn run(args: &ConfigArgs, signals: SignalThread) -> ExitCode {
     if let Err(error) = program::prepare(&loaded.config.log, &environment) {
         return program::fail_without_log(PROGRAM, &error);
     }
-    match run_logged(&loaded, signals) {
+    match run_logged(&loaded, hub, signals) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => program::fail(&error),
     }
 }
 
-fn run_logged(loaded: &Loaded, signals: SignalThread) -> Result<(), AppError> {
+fn run_logged(loaded: &Loaded, hub: Option<&HubOptions>, signals: SignalThread) -> Result<(), AppError> {
     let config_file = loaded.file.as_ref().map(|file| file.display().to_string());
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
@@ -75,11 +77,12 @@ fn run_logged(loaded: &Loaded, signals: SignalThread) -> Result<(), AppError> {
         );
     }
     let threads = Threads {
-        workers: Some(worker_threads()),
+        // The gateway of a hub needs all processors for hashes and encryption.
+        workers: hub.is_none().then(worker_threads),
         ..Threads::default()
     };
     let serving = async {
-        match server::run(&loaded.config, loaded.is_for_this_machine(), signals).await {
+        match server::run(&loaded.config, loaded.is_for_this_machine(), hub, signals).await {
             Ok(()) => Ok(()),
             Err(error) => Err(error.with_advice(&loaded.config).await),
         }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Router;
 use axum::middleware::from_fn_with_state;
 use futures::StreamExt as _;
-use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use zephyrfs_api::BodyMemory;
 use zephyrfs_api::auth::Gate;
@@ -16,14 +16,16 @@ use zephyrfs_api::health::{self, HealthChecks, Lifecycle, Watchdog};
 use zephyrfs_api::metrics::{CertificateMetrics, DiskMetrics, GrpcRequestsLayer, Metrics, Stalls};
 use zephyrfs_api::rest::Rest;
 use zephyrfs_core::Engine;
+use zephyrfs_hub::PublicCertificate;
 use zephyrfs_raft::{Files, StartError, serve_peers};
-use zephyrfs_server::http;
+use zephyrfs_server::{Listener, http};
 use zephyrfs_service::jobs::{Jobs, ScheduledBackups};
 use zephyrfs_service::{IdSource, Service};
 use zephyrfs_tls::Port;
 
 use super::descriptors::ConnectionLimits;
 use super::error::AppError;
+use super::hub::Hub;
 use super::keys::SpareKeys;
 use super::listeners::BoundPorts;
 use super::opened::OpenedEngine;
@@ -83,15 +85,19 @@ impl<'c> Parts<'c> {
         })
     }
 
-    pub(super) fn serve_health(&self, listener: TcpListener) {
+    fn probes(&self) -> Router {
         let metrics = if self.config.health.metrics_enabled {
             Some(self.metrics.clone())
         } else {
             None
         };
         let hosts = settings::allowed_hosts(self.config, &self.gate);
-        let app = health::router(self.checks.clone(), metrics, self.gate.clone())
-            .layer(from_fn_with_state(hosts, refuse_foreign_hosts));
+        health::router(self.checks.clone(), metrics, self.gate.clone())
+            .layer(from_fn_with_state(hosts, refuse_foreign_hosts))
+    }
+
+    pub(super) fn serve_health(&self, listener: Listener) {
+        let app = self.probes();
         let options = settings::health_options(self.config, self.connections.probes, &self.tls);
         let stop = self.tasks.after_apis.stop_token();
         self.tasks
@@ -111,7 +117,7 @@ impl<'c> Parts<'c> {
     }
 
     /// Answers the other replicas, if there are any.
-    pub(super) fn serve_peers(&self, listener: Option<TcpListener>, opened: &OpenedEngine) {
+    pub(super) fn serve_peers(&self, listener: Option<Listener>, opened: &OpenedEngine) {
         let (Some(listener), OpenedEngine::Raft(raft)) = (listener, opened) else {
             return;
         };
@@ -182,6 +188,7 @@ impl<'c> Parts<'c> {
         &self,
         engine: &Arc<dyn Engine>,
         ports: BoundPorts,
+        public_certificate: Option<PublicCertificate>,
     ) -> Result<Arc<Service>, AppError> {
         let config = self.config;
         let service = Arc::new(Service::new(
@@ -195,13 +202,18 @@ impl<'c> Parts<'c> {
         SpareKeys::of(config).load_into(&service.keys);
         self.gate.read_tokens_from(Arc::clone(&service));
         self.tls.update_revocations(&service).await;
-        self.follow_credentials(Arc::clone(&service), ports);
+        self.follow_credentials(Arc::clone(&service), ports, public_certificate);
         self.metrics.observe_service(&service)?;
         self.record_heartbeats(Arc::clone(&service));
         Ok(service)
     }
 
-    fn follow_credentials(&self, service: Arc<Service>, ports: BoundPorts) {
+    fn follow_credentials(
+        &self,
+        service: Arc<Service>,
+        ports: BoundPorts,
+        public_certificate: Option<PublicCertificate>,
+    ) {
         let addresses = settings::own_addresses(self.config, ports);
         let lifecycle = self.lifecycle.clone();
         let gate = self.gate.clone();
@@ -212,7 +224,7 @@ impl<'c> Parts<'c> {
                 tokio::join!(
                     gate.clone().refresh_keys(),
                     tls.follow_revocations(&service, &gate),
-                    tls.follow_certificates(&service, &addresses),
+                    tls.follow_certificates(&service, &addresses, public_certificate.as_ref()),
                     follow_directory(&service, &lifecycle)
                 );
             });
@@ -228,7 +240,7 @@ impl<'c> Parts<'c> {
 
     pub(super) fn serve_grpc(
         &self,
-        listener: TcpListener,
+        listener: Listener,
         service: &Arc<Service>,
         body_memory: BodyMemory,
     ) -> Result<JoinHandle<Result<(), ServeError>>, AppError> {
@@ -256,10 +268,11 @@ impl<'c> Parts<'c> {
 
     pub(super) fn serve_rest(
         &self,
-        listener: TcpListener,
+        listener: Listener,
         service: &Arc<Service>,
         body_memory: BodyMemory,
         open_addresses: Vec<String>,
+        hub: Option<Hub>,
     ) -> Result<(), AppError> {
         let options = settings::rest_options(
             self.config,
@@ -269,17 +282,23 @@ impl<'c> Parts<'c> {
             open_addresses,
             body_memory,
         );
+        let mut server = options.server.clone();
+        server.keep_alive = Some(self.checks.keep_alive());
         let rest = Rest::new(
             Arc::clone(service),
             self.checks.clone(),
             self.metrics.clone(),
             options,
         )?;
+        let router = match hub {
+            Some(hub) => hub.serve(rest.into_router(), self.probes(), &self.tasks.apis)?,
+            None => rest.into_router(),
+        };
         let up = self.lifecycle.listener_up("rest");
         let stop = self.tasks.apis.stop_token();
         self.tasks.apis.spawn(async move {
             let _up = up;
-            rest.serve(listener, stop).await;
+            http::serve(listener, router, server, stop).await;
         });
         Ok(())
     }

@@ -16,6 +16,7 @@ use zephyrfs_service::Service;
 use zephyrfs_service::jobs::{Jobs, UpgradeBackup};
 
 use super::error::AppError;
+use super::hub::{Hub, HubOptions};
 use super::listeners::{BoundPorts, Listeners};
 use super::opened::OpenedEngine;
 use super::parts::Parts;
@@ -35,6 +36,7 @@ const RECOVERY_WAIT: Duration = Duration::from_secs(5);
 pub(super) async fn run(
     config: &Config,
     is_for_this_machine: bool,
+    hub: Option<&HubOptions>,
     mut signals: SignalThread,
 ) -> Result<(), AppError> {
     let apis = 1 + usize::from(config.http.enabled);
@@ -43,7 +45,10 @@ pub(super) async fn run(
     let tls = Tls::load(config)?;
     config.backup_location().check_settings()?;
     previous_server::refuse_new_state(config)?;
-    let listeners = Listeners::bind(config, is_for_this_machine)?;
+    let (hub, listeners) = match hub.map(Hub::open).transpose()? {
+        Some((hub, listeners)) => (Some(hub), listeners),
+        None => (None, Listeners::bind(config, is_for_this_machine)?),
+    };
     let ports = listeners.ports();
     let metrics = Metrics::new()?;
     let spans = SpanExport::start(config.spans.collector.as_deref(), &config.cluster.name);
@@ -51,7 +56,9 @@ pub(super) async fn run(
 
     // Serve health checks from the beginning, so that the process is not killed during a long recovery.
     let parts = Parts::start(config, connections, tls.clone(), metrics.clone())?;
-    parts.serve_health(listeners.health);
+    if let Some(listener) = listeners.health {
+        parts.serve_health(listener);
+    }
     parts.watch_certificates()?;
 
     let upgrade_gate = UpgradeGate::closed();
@@ -60,7 +67,8 @@ pub(super) async fn run(
     signals.take_over();
     parts.serve_peers(listeners.peers, &opened);
     parts.watch_engine(&opened)?;
-    let service = parts.start_service(&engine, ports).await?;
+    let public_certificate = hub.as_ref().map(|hub| hub.certificate.clone());
+    let service = parts.start_service(&engine, ports, public_certificate).await?;
     let jobs = Jobs::new(opened.engine(), parts.tasks.background.stop_token());
     parts.watch_memory(Arc::clone(&service));
 
@@ -80,7 +88,7 @@ pub(super) async fn run(
     let body_memory = settings::body_memory(config);
     let grpc = parts.serve_grpc(api_listeners.grpc, &service, body_memory.clone())?;
     if let Some(listener) = api_listeners.rest {
-        parts.serve_rest(listener, &service, body_memory, open_addresses)?;
+        parts.serve_rest(listener, &service, body_memory, open_addresses, hub)?;
     }
     let serving = async {
         opened.wait_until_ready().await?;

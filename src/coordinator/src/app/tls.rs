@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use zephyrfs_api::auth::Gate;
 use zephyrfs_api::metrics::CertificateMetrics;
+use zephyrfs_hub::PublicCertificate;
 use zephyrfs_runtime::{Throttle, clock};
 use zephyrfs_server::CertificateReloader;
 use zephyrfs_service::{Joining, OwnAddresses, Service};
@@ -110,7 +111,12 @@ impl Tls {
     }
 
     /// Keeps the CA of joined nodes, the announcement of this replica and the warnings about certificates current, for ever.
-    pub(super) async fn follow_certificates(&self, service: &Service, addresses: &OwnAddresses) {
+    pub(super) async fn follow_certificates(
+        &self,
+        service: &Service,
+        addresses: &OwnAddresses,
+        of_hub: Option<&PublicCertificate>,
+    ) {
         let mut node_ca: Option<Validity> = None;
         let log_throttle = Throttle::new(Duration::from_mins(10));
         while let Some(certificates) = &self.certificates {
@@ -128,7 +134,8 @@ impl Tls {
             let warning = certificates
                 .expiry()
                 .warning()
-                .or_else(|| node_ca?.warning("CA of joined nodes"));
+                .or_else(|| node_ca?.warning("CA of joined nodes"))
+                .or_else(|| of_hub?.warning());
             if let Err(error) = service
                 .access
                 .report_expiry(&self.config.cluster.name, warning)

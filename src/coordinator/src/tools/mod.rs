@@ -20,17 +20,19 @@ use zephyrfs_cli::session::Session;
 use zephyrfs_server::help_files::HelpFiles;
 
 use crate::config::{ConfigArgs, add_missing_dashes};
-pub(crate) use backup::restore_advice;
+use crate::hub::{self, HubCommand};
 use backup::{BackupAction, BackupCommand};
+pub(crate) use backup::{RecoveryArgs, restore_advice};
 pub(crate) use exchange::is_bbolt;
 use exchange::{ExportCommand, ImportCommand};
 use health::HealthCommand;
 use recover::RecoverCommand;
 use settings::ConfigCommand;
+pub(crate) use settings::load as load_settings;
 
 /// ZephyrFS coordinator: server and command-line client
 ///
-/// Starts the server if no command is given. Commands call the REST API of any running replica, except `config`, `cert`,
+/// Starts the server if no command is given. Commands call the REST API of any running replica, except `hub`, `config`, `cert`,
 /// `health`, `recover`, `export`, `import`, `backup list`, `backup restore`, `backup recover`, `completions` and `man-pages`.
 #[derive(Parser)]
 #[command(name = "coordinator", version, args_conflicts_with_subcommands = true, after_help = exit::EXIT_CODES)]
@@ -45,6 +47,7 @@ struct Cli {
 enum Command {
     /// Start the server (the default)
     Serve(ConfigArgs),
+    Hub(Box<HubCommand>),
     #[command(flatten)]
     Client(zephyrfs_cli::Command),
     #[command(flatten)]
@@ -64,10 +67,16 @@ enum Tool {
     HelpFiles(HelpFiles),
 }
 
+/// A server that the command line asks for.
+pub(crate) enum Server {
+    Replica(ConfigArgs),
+    Hub(Box<HubCommand>),
+}
+
 /// Parses the command line, then starts the server with `serve` or runs a command.
 pub(crate) fn run(
     arguments: impl IntoIterator<Item = OsString>,
-    serve: impl FnOnce(ConfigArgs) -> ExitCode,
+    serve: impl FnOnce(Server) -> ExitCode,
 ) -> ExitCode {
     let cli = match zephyrfs_runtime::home::parse_arguments::<Cli>(add_missing_dashes(arguments)) {
         Ok(cli) => cli,
@@ -90,11 +99,19 @@ pub(crate) fn run(
         zephyrfs_runtime::files::keep_private();
     }
     match cli.command {
-        None => serve(cli.config),
-        Some(Command::Serve(config)) => serve(config),
+        None => serve(Server::Replica(cli.config)),
+        Some(Command::Serve(config)) => serve(Server::Replica(config)),
+        Some(Command::Hub(command)) if command.serve => serve(Server::Hub(command)),
+        Some(Command::Hub(command)) => set_up_hub(&command, streams).into(),
         Some(Command::Client(command)) => command.run(streams).into(),
         Some(Command::Tool(tool)) => run_tool(tool, streams).into(),
     }
+}
+
+fn set_up_hub(command: &HubCommand, streams: Streams<'_>) -> u8 {
+    zephyrfs_cli::run(Builder::new_current_thread(), streams, async |streams| {
+        Box::pin(hub::run(command, &mut Output::new(streams, Some(Format::Table)))).await
+    })
 }
 
 fn run_tool(tool: Tool, streams: Streams<'_>) -> u8 {

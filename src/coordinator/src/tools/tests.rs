@@ -8,14 +8,16 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser};
 use zephyrfs_fixtures::http::{FakeServer, Reaction};
 
-use super::{Cli, Command, Streams, exit, run_tool};
+use super::{Cli, Command, Server, Streams, exit, run_tool};
 use crate::config::ConfigArgs;
 
 /// Returns the options with which the server is started, or `None` if it is not started.
 fn served(line: &str) -> Option<ConfigArgs> {
     let mut served = None;
-    super::run(line.split(' ').map(OsString::from), |args| {
-        served = Some(args);
+    super::run(line.split(' ').map(OsString::from), |server| {
+        if let Server::Replica(args) = server {
+            served = Some(args);
+        }
         ExitCode::SUCCESS
     });
     served

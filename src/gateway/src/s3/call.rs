@@ -75,10 +75,13 @@ pub(super) fn key_of(id: &str) -> String {
 
 /// Returns true if a request has any part of a signature. It then never counts as anonymous.
 pub(super) fn is_signed(request: &Parts) -> bool {
+    request.headers.contains_key("authorization") || is_signed_link(request)
+}
+
+pub(crate) fn is_signed_link(request: &Parts) -> bool {
     let query = request.uri.query().unwrap_or_default();
     let is_part = |name: &str| ["X-Amz-Algorithm", "X-Amz-Credential", old_signature::KEY_ID].contains(&name);
-    request.headers.contains_key("authorization")
-        || form_urlencoded::parse(query.as_bytes()).any(|(name, _)| is_part(&name))
+    form_urlencoded::parse(query.as_bytes()).any(|(name, _)| is_part(&name))
 }
 
 /// The secret that a request must be signed with, and the rights that it then has.

@@ -39,6 +39,7 @@ use crate::failure::{Code, Failure, Result};
 use crate::gateway::Gateway;
 pub(crate) use address::S3Hosts;
 use call::Call;
+pub(crate) use call::is_signed_link;
 use cors::CrossOrigin;
 use xml::Xml;
 

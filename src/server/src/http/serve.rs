@@ -10,7 +10,7 @@ use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Json, Router};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -20,8 +20,8 @@ use super::ServerOptions;
 use super::connection::{self, StopTokens};
 use super::slots::Slots;
 use super::unread_body::read_rest;
-use crate::Throttle;
 use crate::panics::isolate;
+use crate::{Listener, Throttle};
 
 /// Delay before the next attempt after `accept` failed, usually because no file descriptors are left.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -31,19 +31,25 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Serves `app` until `shutdown` is cancelled. Then it accepts no further connections, closes idle ones, waits up to
 /// `drain_timeout` for requests to finish, and returns.
-pub async fn serve(listener: TcpListener, app: Router, options: ServerOptions, shutdown: CancellationToken) {
+pub async fn serve(
+    listener: impl Into<Listener>,
+    app: Router,
+    options: ServerOptions,
+    shutdown: CancellationToken,
+) {
     let (_, no_relay) = mpsc::channel(1);
     serve_with_relays(listener, no_relay, app, options, shutdown).await;
 }
 
 /// Like [`serve`], but also for connections that arrive through relays, each with the address of its client.
 pub async fn serve_with_relays(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     mut relayed: mpsc::Receiver<(TcpStream, SocketAddr)>,
     app: Router,
     options: ServerOptions,
     shutdown: CancellationToken,
 ) {
+    let mut listener = listener.into();
     let app = app.layer(from_fn(answer_panic)).layer(from_fn(read_rest));
     let options = Arc::new(options);
     let slots = Arc::new(Slots::new(options.name, options.max_connections));
@@ -57,7 +63,7 @@ pub async fn serve_with_relays(
     };
     loop {
         let accepted = tokio::select! {
-            accepted = accept(&listener, &mut relayed, &slots) => accepted,
+            accepted = accept(&mut listener, &mut relayed, &slots) => accepted,
             () = shutdown.cancelled() => break,
         };
         match accepted {
@@ -110,7 +116,7 @@ async fn answer_panic(request: Request, next: Next) -> Response {
 
 /// Accepts the next connection and waits until it has a slot. Further ones wait in the kernel's queue, which is also bounded.
 async fn accept(
-    listener: &TcpListener,
+    listener: &mut Listener,
     relayed: &mut mpsc::Receiver<(TcpStream, SocketAddr)>,
     slots: &Slots,
 ) -> io::Result<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {

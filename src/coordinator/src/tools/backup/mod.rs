@@ -15,6 +15,7 @@ use zephyrfs_cli::arguments::ClientArgs;
 pub(crate) use advice::restore_advice;
 use list::ListCommand;
 use recover::RecoverCommand;
+pub(crate) use recover::RecoveryArgs;
 use restore::RestoreCommand;
 
 /// Write, list and restore backups

@@ -51,17 +51,11 @@ pub(crate) struct RecoverCommand {
     hosts: Vec<Host>,
     #[command(flatten)]
     folder: ClusterFolder,
-    /// Use this file from the folder `backups` of a node's disk instead of waiting for nodes
-    #[arg(long, value_name = "FILE")]
-    from: Option<PathBuf>,
-    /// Do not take an answer at this address for a replica, because a proxy or load balancer is there; repeatable
-    #[arg(long, value_name = "HOST:PORT")]
-    ignore_address: Vec<String>,
     /// Change nothing, but fetch and verify the backup that a recovery would use. Also works while the cluster runs
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    waiting: Waiting,
+    recovery: RecoveryArgs,
     #[command(flatten)]
     revocations: RevocationArgs,
     // Only for a dry run without hosts.
@@ -69,6 +63,19 @@ pub(crate) struct RecoverCommand {
     credentials: CredentialArgs,
     #[command(flatten)]
     config: ConfigArgs,
+}
+
+/// Options that say where the backup comes from. `coordinator hub` has them too.
+#[derive(Args)]
+pub(crate) struct RecoveryArgs {
+    /// Use this file from the folder `backups` of a node's disk instead of waiting for nodes
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+    /// Do not take an answer at this address for a replica, because a proxy or load balancer is there; repeatable
+    #[arg(long, value_name = "HOST:PORT")]
+    ignore_address: Vec<String>,
+    #[command(flatten)]
+    waiting: Waiting,
 }
 
 pub(super) fn local(error: impl std::fmt::Display) -> CliError {
@@ -81,16 +88,15 @@ impl RecoverCommand {
     /// # Errors
     /// `Rejected` while a replica answers, or if no backup arrives; otherwise as `coordinator import`.
     pub(crate) async fn run(&self, output: &mut Output<'_>) -> Result<(), CliError> {
-        let open = |path: &Path| {
-            File::open(path).map_err(|error| local(format_args!("cannot read {}: {error}", path.display())))
-        };
-        let given = self.from.as_deref().map(open).transpose()?;
+        let recovery = &self.recovery;
+        let given = recovery.given_backup()?;
         let Some(first) = self.hosts.first() else {
             if self.dry_run {
                 return Box::pin(self.rehearse(given, BTreeSet::new(), &self.credentials, output)).await;
             }
-            return Box::pin(self.recover_configured(given, BTreeSet::new(), &self.revocations, output))
-                .await;
+            let recovering =
+                recovery.restore(&self.config, given, BTreeSet::new(), &self.revocations, output);
+            return Box::pin(recovering).await.map(drop);
         };
         let earlier = self.folder.layout()?;
         let first = earlier.resolve(first);
@@ -107,7 +113,9 @@ impl RecoverCommand {
         if self.dry_run {
             return Box::pin(self.rehearse_in_copy(given, &first, addresses, output)).await;
         }
-        self.refuse_if_any_answers(&addresses, &tls_connector()?).await?;
+        recovery
+            .refuse_if_any_answers(&addresses, &tls_connector()?)
+            .await?;
         for replica in layout.hosts.iter().filter(|_| !layout.postgres) {
             refuse_existing_data(&self.folder.path(&replica.name).join("data/coordinator.db"))?;
         }
@@ -123,7 +131,7 @@ impl RecoverCommand {
         let start = std::env::current_dir().map_err(local)?;
         std::env::set_current_dir(self.folder.path(&first.name)).map_err(local)?;
         let revocations = self.revocations.clone().relative_to(&start);
-        Box::pin(self.recover_configured(given, addresses, &revocations, output)).await?;
+        Box::pin(recovery.restore(&self.config, given, addresses, &revocations, output)).await?;
         std::env::set_current_dir(start).map_err(local)?;
 
         let others = &layout.hosts[1..];
@@ -182,7 +190,7 @@ impl RecoverCommand {
             if self.hosts.is_empty() {
                 addresses = grpc_addresses(config);
             }
-            let running = self.answering(&addresses, &connector(config)?).await;
+            let running = self.recovery.answering(&addresses, &connector(config)?).await;
             is_running = !running.is_empty();
             let collector = Arc::new(Collector::new(key.clone()));
             let serving = if is_running {
@@ -203,13 +211,13 @@ impl RecoverCommand {
             } else {
                 listen(config, &collector, output)?
             };
-            let waiting = self.waiting.for_dry_run();
+            let waiting = self.recovery.waiting.for_dry_run();
             let collected = collect(&collector, serving, &std::env::temp_dir(), &waiting, output).await?;
             (collected.file, collected.nodes)
         };
-        let contents = sealed::inspect(&file, &self.backup_name(), &key).map_err(local)?;
+        let contents = sealed::inspect(&file, &self.recovery.backup_name(), &key).map_err(local)?;
         // The replicas ask only the nodes that have backups.
-        let lists_silent = !is_running && self.from.is_none();
+        let lists_silent = !is_running && self.recovery.from.is_none();
         output.text(&format!(
             "\n{}\nThis backup is intact, and a recovery would use it. Nothing was changed.\n",
             describe(
@@ -221,21 +229,44 @@ impl RecoverCommand {
             )
         ))
     }
+}
+
+impl RecoveryArgs {
+    /// Opens the file of `--from`.
+    pub(crate) fn given_backup(&self) -> Result<Option<File>, CliError> {
+        let open = |path: &Path| {
+            File::open(path).map_err(|error| local(format_args!("cannot read {}: {error}", path.display())))
+        };
+        self.from.as_deref().map(open).transpose()
+    }
+
+    /// Recovers a single replica, and returns the number of its files.
+    pub(crate) async fn recover(
+        &self,
+        config: &ConfigArgs,
+        given: Option<File>,
+        output: &mut Output<'_>,
+    ) -> Result<u64, CliError> {
+        let revocations = RevocationArgs::default();
+        self.restore(config, given, BTreeSet::new(), &revocations, output)
+            .await
+    }
 
     fn backup_name(&self) -> String {
         let given = self.from.as_ref();
         given.map_or_else(|| "the backup".to_owned(), |path| path.display().to_string())
     }
 
-    /// Restores into the storage of the replica that is configured here. No replica may answer at `addresses`.
-    async fn recover_configured(
+    /// Restores into the storage of the replica that is configured here. No replica may answer at `addresses`. Returns the number of files.
+    async fn restore(
         &self,
+        config: &ConfigArgs,
         given: Option<File>,
         mut addresses: BTreeSet<String>,
         revocations: &RevocationArgs,
         output: &mut Output<'_>,
-    ) -> Result<(), CliError> {
-        let config = &settings::load(&self.config)?.config;
+    ) -> Result<u64, CliError> {
+        let config = &settings::load(config)?.config;
         let key = recovery_key(config)?;
         let connector = connector(config)?;
         addresses.extend(
@@ -296,7 +327,8 @@ impl RecoverCommand {
         let (_, dump) = sealed::open(&file, &name, &key).map_err(local)?;
         let source = Source::new(dump, 0).amended(revocations, Some(mark(&contents.header, later_nodes)));
         import_rows(config, source, output).await?;
-        output.text(&format!("\n{description}\n{kept}{CONSEQUENCES}"))
+        output.text(&format!("\n{description}\n{kept}{CONSEQUENCES}"))?;
+        Ok(contents.files)
     }
 
     /// A replica without a quorum refuses requests, but has newer data than a backup. So a handshake counts as an answer.

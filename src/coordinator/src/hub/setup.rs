@@ -1,0 +1,196 @@
+//! The steps of `coordinator hub` up to a directory from which the hub can start.
+
+use zephyrfs_cli::cluster::{Host, Kit};
+use zephyrfs_cli::exit::CliError;
+use zephyrfs_cli::output::Output;
+use zephyrfs_cli::question::confirm;
+use zephyrfs_server::systemd;
+
+use super::directory::{Data, HubDirectory, Settings};
+use super::start::{self, Origin};
+use super::{HubCommand, checks, local, service};
+
+/// Runs the command, except for `--serve`.
+///
+/// # Errors
+/// `Rejected` if a check fails or the hub's data is in the way; `Local` if a file, the port or systemd cannot be used.
+pub(crate) async fn run(command: &HubCommand, output: &mut Output<'_>) -> Result<(), CliError> {
+    let directory = command.directory()?;
+    if command.show_kit {
+        directory.existing_settings()?;
+        return start::show_kit(&directory, output);
+    }
+    if command.copy_certificate {
+        return start::copy_certificate(&directory, &directory.existing_settings()?);
+    }
+    let is_service = !command.foreground && systemd::is_running();
+    if is_service {
+        if !systemd::is_root() {
+            return Err(local(
+                "run this with sudo, so that it can install its service; or add --foreground",
+            ));
+        }
+        service::check_directory(&directory)?;
+    }
+    let setup = Setup {
+        command,
+        directory: &directory,
+        is_service,
+    };
+    let (settings, origin) = Box::pin(setup.prepare(output)).await?;
+    directory.cluster.operator_login(&settings.host)?.save()?;
+    if is_service {
+        Box::pin(start::as_service(&directory, &settings, origin, output)).await
+    } else {
+        start::in_foreground(&directory, &settings, origin, output)
+    }
+}
+
+struct Setup<'a> {
+    command: &'a HubCommand,
+    directory: &'a HubDirectory,
+    is_service: bool,
+}
+
+impl Setup<'_> {
+    async fn prepare(&self, output: &mut Output<'_>) -> Result<(Settings, Origin), CliError> {
+        let Self {
+            command, directory, ..
+        } = self;
+        let kit = command.kit()?;
+        let given = command.recovery.given_backup()?;
+        let earlier = directory.settings()?;
+        let host = command.host(earlier.as_ref().map(|earlier| &earlier.host))?;
+        let is_same = match &earlier {
+            Some(earlier) => self.is_same_hub(earlier, &host, kit.as_ref()).await?,
+            None => directory.require_empty().map(|()| false)?,
+        };
+        let of_same_name = earlier.as_ref().filter(|earlier| earlier.host == host);
+        let earlier_source = of_same_name.map(|earlier| &earlier.certificate);
+        let settings = Settings {
+            certificate: command.certificate_source(&host, earlier_source)?,
+            host: host.clone(),
+        };
+        settings.certificate.read_own(&host.host).map_err(local)?;
+
+        if is_same && directory.data(&host)? != Data::Lost {
+            return self.keep(settings, earlier.as_ref(), output).await;
+        }
+        if is_same && kit.is_none() {
+            return Err(directory.data_is_lost(&host));
+        }
+        if self.is_service {
+            service::stop()?;
+        }
+        self.check_name(&host, output).await?;
+        if earlier.is_some() && !is_same {
+            let aside = directory.move_aside()?;
+            output.note(&format!(
+                "the hub that was here had no nodes or files; it is now in {}",
+                aside.display()
+            ));
+        }
+        if directory.save(&settings)? {
+            directory.certificate(&host).clear().map_err(local)?;
+        }
+        let Some(kit) = kit else {
+            directory.mark_as_new(&host)?;
+            directory
+                .cluster
+                .create_hub(&host, &[], &Kit::generate()?, output)?;
+            return Ok((settings, Origin::New));
+        };
+        if !is_same || !command.join.is_empty() {
+            directory.cluster.create_hub(&host, &command.join, &kit, output)?;
+        }
+        if !command.join.is_empty() {
+            return Ok((settings, Origin::Joining));
+        }
+        directory.enter(&host)?;
+        let config = directory.config_args(&host);
+        let files = Box::pin(command.recovery.recover(&config, given, output)).await?;
+        Ok((settings, Origin::Recovered { files }))
+    }
+
+    /// Returns true if the directory has this very hub, and false if it has another that may give way.
+    async fn is_same_hub(
+        &self,
+        earlier: &Settings,
+        host: &Host,
+        kit: Option<&Kit>,
+    ) -> Result<bool, CliError> {
+        let directory = self.directory;
+        if !directory.cluster.is_complete() {
+            return Ok(false);
+        }
+        let has_other_kit = kit.is_some() && directory.cluster.kit()?.as_ref() != kit;
+        if earlier.host == *host && !has_other_kit {
+            return Ok(true);
+        }
+        let is_unused = match directory.data(&earlier.host)? {
+            Data::NotNeeded => true,
+            // The keys are all that can bring the data back, unless the operator has just shown a kit.
+            Data::Lost | Data::WithOtherReplicas => kit.is_some(),
+            Data::Present => self.is_service && start::is_unused(directory, &earlier.host).await,
+        };
+        if is_unused {
+            return Ok(false);
+        }
+        let conflict = if has_other_kit {
+            "with another kit"
+        } else {
+            "and its nodes know it under that address"
+        };
+        Err(CliError::Rejected(format!(
+            "{} has the hub {}, {conflict}. Nothing was changed. To replace it, stop it and move that folder away",
+            directory.path.display(),
+            earlier.host.url()
+        )))
+    }
+
+    /// Takes over new options for a hub that exists.
+    async fn keep(
+        &self,
+        settings: Settings,
+        earlier: Option<&Settings>,
+        output: &mut Output<'_>,
+    ) -> Result<(Settings, Origin), CliError> {
+        let host = &settings.host;
+        if !self.is_service || !service::is_active()? {
+            if self.is_service {
+                service::stop()?;
+            }
+            // A hub must start while DNS is down, because its nodes may still know its address.
+            for problem in checks::check_name(host, &checks::open_port(host)?).await {
+                output.note(&format!("warning: {problem}"));
+            }
+        }
+        if self.command.recover.is_some() {
+            output.note("this hub has its data, so there is nothing to recover");
+        }
+        let has_changed = earlier != Some(&settings);
+        if has_changed {
+            self.directory.certificate(host).clear().map_err(local)?;
+            self.directory.save(&settings)?;
+        }
+        Ok((settings, Origin::Existing { has_changed }))
+    }
+
+    async fn check_name(&self, host: &Host, output: &mut Output<'_>) -> Result<(), CliError> {
+        let listener = checks::open_port(host)?;
+        if self.command.no_check {
+            return Ok(());
+        }
+        let problems = checks::check_name(host, &listener).await;
+        problems.iter().for_each(|problem| output.note(problem));
+        if problems.is_empty()
+            || confirm("Some home routers fail this check although the name works from outside. Continue?")
+        {
+            return Ok(());
+        }
+        Err(CliError::Rejected(format!(
+            "{} does not lead to this server, so no hub was set up. If it does from outside, add --no-check",
+            host.url()
+        )))
+    }
+}

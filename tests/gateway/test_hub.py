@@ -1,0 +1,250 @@
+"""A hub in the foreground, on loopback. The group `hub` tests its service and its public certificate."""
+
+import contextlib
+import json
+import os
+import re
+import shutil
+import ssl
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+import requests
+from support import BINARIES, MIB, s3_client
+
+from lib.launcher import Process, free_ports, is_free, wait_for
+
+KIT = re.compile(r"zephyrfs-kit(-[A-Z2-7]{7}){8}")
+
+
+class Hub:
+    def __init__(self, root, stack):
+        self.root = root
+        self.stack = stack
+        [self.port] = free_ports(1)
+        self.url = f"https://localhost:{self.port}"
+        self.directory = root / "hub"
+        self.replica = self.directory / "localhost"
+        self.certificate = str(self.replica / "public.crt")
+        self.environment = {"PATH": os.environ["PATH"], "HOME": str(root), "LOG_FORMAT": "text"}
+        self.setup = ["hub", "localhost", f"--port={self.port}", f"--dir={self.directory}", "--foreground"]
+
+    def attempt(self, *arguments, program="coordinator", **options):
+        command = [BINARIES / program, *arguments]
+        return subprocess.run(
+            command, cwd=self.root, env=self.environment, capture_output=True, text=True, timeout=180, **options
+        )
+
+    def run(self, *arguments, **options):
+        done = self.attempt(*arguments, **options)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def refusal(self, *arguments, **options):
+        done = self.attempt(*arguments, **options)
+        assert done.returncode != 0, done.stdout
+        return done.stderr
+
+    def spawn(self, name, program, *arguments, cwd=None):
+        command = [BINARIES / program, *arguments]
+        process = Process(command, self.root / f"{name}.log", cwd=cwd or self.root, env=self.environment)
+        self.stack.callback(process.kill)
+        return process
+
+    def start(self, *options):
+        self.process = self.spawn("hub", "coordinator", *self.setup, *options)
+        self.process.wait_for_log("Coordinator ready")
+
+    def stop(self):
+        self.process.terminate()
+        assert self.process.wait() == 0
+
+    def kit(self):
+        return KIT.search(self.run("hub", "--show-kit", f"--dir={self.directory}"))[0]
+
+    def add_nodes(self):
+        nodes = []
+        for number, port in enumerate(free_ports(3)):
+            invitation = self.run("node", "invite", f"--node=node-{number}", f"--zone={number}").strip()
+            options = [f"--join={invitation}", f"--data=disk-{number}", f"--listen=127.0.0.1:{port}", "--heartbeat=1s"]
+            nodes.append(self.spawn(f"node-{number}", "store", *options))
+        for node in nodes:
+            node.wait_for_log("Registered")
+        return nodes
+
+    def back_up_often(self):
+        config = self.replica / "config.yaml"
+        config.write_text(config.read_text().replace("backup:\n", "backup:\n  node_interval: 2s\n"))
+
+    def files_in_backup(self):
+        rehearsal = self.attempt("backup", "recover", "localhost", f"--dir={self.directory}", "--dry-run", "--wait=1s")
+        found = re.search(r"Files +(\d+)", rehearsal.stdout)
+        return int(found[1]) if found else 0
+
+    def request(self, method, path, token=None, **options):
+        headers = options.pop("headers", {}) | ({"Authorization": f"Bearer {token}"} if token else {})
+        return requests.request(method, self.url + path, headers=headers, verify=self.certificate, **options)
+
+    def new_token(self, folder):
+        return json.loads(self.run("token", "create", folder, "--role=client", f"--prefix={folder}/"))["token"]
+
+    def s3(self, token):
+        (self.root / "token").write_text(token)
+        options = [f"--gateway-key={self.replica}/shared.key", "--token-file=token"]
+        key = re.findall(r"=(.*)", self.run("access-key", *options, program="gateway"))
+        return s3_client(SimpleNamespace(s3=self.url), key, self.certificate)
+
+    def can_read(self, name, content):
+        return self.attempt("file", "get", name, "--to=-", "--timeout=5s").stdout == content
+
+
+@pytest.fixture
+def hub(tmp_path):
+    with contextlib.ExitStack() as stack:
+        yield Hub(tmp_path, stack)
+
+
+def test_one_port_serves_all_apis(hub):
+    hub.start()
+    hub.add_nodes()
+    listening = subprocess.run(["ss", "-Hltnp"], capture_output=True, text=True, check=True).stdout.splitlines()
+    assert [line.split()[3].rsplit(":")[-1] for line in listening if f"pid={hub.process.pid}," in line] == [
+        str(hub.port)
+    ]
+
+    # The bucket has the name of the gateway's own route.
+    token = hub.new_token("files")
+    content = os.urandom(5 * MIB)
+    s3 = hub.s3(token)
+    s3.create_bucket(Bucket="files")
+    s3.put_object(Bucket="files", Key="a.html", Body=content, ContentType="text/html")
+    assert hub.request("GET", "/files/files/a.html", token).content == content
+    link = s3.generate_presigned_url("get_object", {"Bucket": "files", "Key": "a.html"})
+    linked = requests.get(link, verify=hub.certificate)
+    assert linked.content == content
+    # The pages keep tokens in this origin.
+    assert linked.headers["content-security-policy"] == "sandbox"
+    hub.run("file", "get", "files/a.html", "--to=copy")
+    assert (hub.root / "copy").read_bytes() == content
+
+    assert 'src="page/main.js"' in hub.request("GET", "/").text
+    status_page = hub.request("GET", "/status", headers={"Accept": "text/html"})
+    assert status_page.url == f"{hub.url}/status/"
+    assert "coordinator status" in status_page.text
+    assert hub.request("GET", "/status/page/polling.js").ok
+    assert hub.request("GET", "/ready").ok
+    for path in ["/api/v1/nodes", "/status/api/v1/nodes", "/metrics", "/files/files/a.html"]:
+        assert hub.request("GET", path).status_code == 401, path
+    assert hub.request("GET", "/api/v1/nodes", token).ok
+    assert "use https://" in requests.get(f"http://localhost:{hub.port}").text
+
+
+def test_repeating_is_harmless_and_the_kit_stays_out_of_the_log(hub):
+    hub.start()
+    token = hub.new_token("ana")
+    kit = hub.kit()
+    assert "names the program that uses it" in hub.refusal(*hub.setup)
+    hub.stop()
+    assert "Nothing was changed" in hub.refusal("hub", "127.0.0.1", f"--dir={hub.directory}", "--foreground")
+
+    hub.setup = ["hub", f"--dir={hub.directory}", "--foreground"]
+    hub.start()
+    assert hub.request("GET", "/api/v1/nodes", token).ok
+    assert hub.kit() == kit
+    assert not KIT.search((hub.root / "hub.log").read_text())
+
+
+def test_refusals_say_what_to_change_and_create_nothing(hub):
+    options = [f"--dir={hub.directory}", "--foreground"]
+    assert "--agree-terms" in hub.refusal(*hub.setup, "--acme-directory=https://localhost:1/dir")
+    assert "hub.example" in hub.refusal("hub", *options)
+    (hub.root / "kit.txt").write_text("zephyrfs-kit-" + "A" * 56)
+    assert "mistyped" in hub.refusal(*hub.setup, "--recover=kit.txt")
+    assert "A" * 56 not in hub.refusal(*hub.setup, "--recover=zephyrfs-kit-" + "A" * 56)
+    assert not hub.directory.exists()
+
+    hub.directory.mkdir()
+    (hub.directory / "photo.jpg").touch()
+    assert "is not empty" in hub.refusal(*hub.setup)
+
+
+def test_failing_ca_is_a_problem_of_the_status(hub):
+    [closed] = free_ports(1)
+    hub.start("--agree-terms", f"--acme-directory=https://localhost:{closed}/dir")
+    wait_for(lambda: "no public certificate" in hub.attempt("status").stdout, "the warning")
+
+
+def test_own_certificate_is_served_and_renewed(hub):
+    hub.run("cert", "ca")
+    hub.run("cert", "gateway", "other", "--host=other.example")
+    assert "is not for localhost" in hub.refusal(*hub.setup, "--tls-cert=certs/other.crt", "--tls-key=certs/other.key")
+
+    hub.run("cert", "gateway", "web", "--host=localhost")
+    hub.start("--tls-cert=certs/web.crt", "--tls-key=certs/web.key")
+    hub.certificate = str(hub.root / "certs/ca.crt")
+    assert hub.request("GET", "/").ok
+    hub.run("cert", "gateway", "web", "--replace")
+    renewed = (hub.root / "certs/web.crt").read_text()
+    wait_for(lambda: ssl.get_server_certificate(("localhost", hub.port)) in renewed, "the new certificate")
+
+
+def test_kit_brings_back_a_hub_whose_cas_were_replaced(hub):
+    hub.start()
+    hub.stop()
+    hub.back_up_often()
+    hub.start()
+    nodes = hub.add_nodes()
+    old_kit = hub.kit()
+    kit = KIT.search(hub.run("cluster", "replace-ca", f"--dir={hub.directory}"))[0]
+    assert kit == hub.kit() != old_kit
+    wait_for(lambda: hub.attempt("cluster", "retire-ca", f"--dir={hub.directory}").returncode == 0, "the nodes", pause=1)
+
+    token = hub.new_token("ana")
+    old_key = hub.s3(token)._request_signer._credentials
+    hub.run("file", "put", "-", "--id=ana/a.txt", input="hello")
+    link = hub.request("POST", "/api/links", token, json={"id": "ana/a.txt"}).json()
+    hub.run("file", "put", "-", "--id=ana/b.txt", input="world")
+    wait_for(lambda: hub.files_in_backup() == 2, "a backup on the nodes")
+    hub.process.kill()
+
+    shutil.rmtree(hub.replica / "data")
+    assert "--recover" in hub.refusal(*hub.setup)
+    shutil.rmtree(hub.directory)
+    (hub.root / "old.txt").write_text(old_kit)
+    assert "no node has offered a backup" in hub.refusal(*hub.setup, "--recover=old.txt", "--timeout=2s")
+    assert "but not its data" in hub.refusal(*hub.setup)
+
+    (hub.root / "kit.txt").write_text(f"My kit:\r\n{kit.lower()}\r\n", encoding="utf-16")
+    hub.start("--recover=kit.txt", "--wait=1s")
+    wait_for(lambda: hub.can_read("ana/a.txt", "hello"), "the file")
+    assert hub.request("GET", "/" + link["path"].lstrip("/")).text == "hello"
+    s3 = s3_client(SimpleNamespace(s3=hub.url), (old_key.access_key, old_key.secret_key), hub.certificate)
+    assert s3.get_object(Bucket="ana", Key="b.txt")["Body"].read() == b"world"
+    for node in nodes:
+        node.require_running()
+
+
+def test_hub_grows_to_three_replicas_and_rejoins_them_after_its_loss(hub):
+    hub.start()
+    hub.add_nodes()
+    hub.run("file", "put", "-", "--id=a.txt", input="hello")
+    (hub.root / "kit.txt").write_text(hub.kit())
+    ports = [port for port in free_ports(50) if all(is_free(port + distance) for distance in (10, 11, 12))]
+    first = ports[0]
+    second = next(port for port in ports if abs(port - first) > 20)
+    others = [f"127.0.0.1:{first}", f"127.0.0.1:{second}"]
+    hub.run("cluster", "add", *others, f"--dir={hub.directory}")
+    for other in others:
+        name = other.replace(":", "-")
+        hub.spawn(name, "coordinator", cwd=shutil.move(hub.directory / name, hub.root))
+
+    def tolerates_a_failure():
+        return "Failure tolerance  1" in hub.attempt("cluster", "status", "--output=table").stdout
+
+    wait_for(tolerates_a_failure, "three voters", pause=0.5)
+    hub.process.kill()
+    shutil.rmtree(hub.directory)
+    hub.start("--recover=kit.txt", f"--join={','.join(others)}")
+    wait_for(tolerates_a_failure, "the hub to vote again", pause=0.5)
+    assert hub.can_read("a.txt", "hello")
