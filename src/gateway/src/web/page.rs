@@ -3,41 +3,28 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::extract::{Path, State};
+use axum::http::HeaderMap;
+use axum::response::{Redirect, Response};
 use axum::routing::get;
-use zephyrfs_server::page::SHARED_FILES;
+use zephyrfs_server::page::{File, Page};
+use zephyrfs_server::page_files;
 
-use crate::failure::Result;
-use crate::files::Conditions;
+use crate::failure::{Code, Result};
 use crate::gateway::Gateway;
 
-/// Without a policy for trusted types, the page cannot turn any text into markup.
-const HEADERS: [(&str, &str); 4] = [
-    (
-        "content-security-policy",
-        "default-src 'self'; object-src 'none'; worker-src 'none'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
-    ),
-    ("x-content-type-options", "nosniff"),
-    ("referrer-policy", "no-referrer"),
-    ("cache-control", "no-cache"),
-];
-
-macro_rules! files {
-    ($($name:literal),*) => {
-        [$(($name, include_str!(concat!("static/", $name)))),*]
-    };
-}
-
-pub(super) fn router() -> Router<Arc<Gateway>> {
-    let own = files!(
+static PAGE: Page = Page {
+    // For players, for the viewer of PDF, and for downloads.
+    directives: "media-src 'self'; frame-src 'self'; form-action 'self'",
+    files: page_files!(
+        "static":
         "account.js",
         "actions.js",
         "api.js",
         "batches.js",
         "changes.js",
         "clashes.js",
+        "dialogs.js",
         "downloads.js",
         "dragging.js",
         "files.css",
@@ -53,32 +40,22 @@ pub(super) fn router() -> Router<Arc<Gateway>> {
         "sharing.js",
         "transfer.js",
         "uploads.js",
-        "viewer.js"
-    );
-    let parts = own.into_iter().chain(SHARED_FILES);
-    let parts = parts.map(|(name, content)| (format!("/page/{name}"), content));
-    let mut router = Router::new().route("/status", get(status));
-    for (path, content) in parts.chain([
-        ("/".to_owned(), include_str!("static/index.html")),
-        ("/link".to_owned(), include_str!("static/link.html")),
-    ]) {
-        let kind = mime_guess::from_path(&path).first_raw().unwrap_or("text/html");
-        router = router.route(
-            &path,
-            get(async move |request: HeaderMap| respond(kind, content, &request)),
-        );
-    }
-    router
+        "viewer.js",
+    ),
+};
+
+pub(super) fn router() -> Router<Arc<Gateway>> {
+    let document = |file: File| get(async move |request: HeaderMap| PAGE.send(file, &request));
+    Router::new()
+        .route("/", document(("index.html", include_str!("static/index.html"))))
+        .route("/link", document(("link.html", include_str!("static/link.html"))))
+        .route("/page/{*name}", get(serve))
+        .route("/status", get(status))
 }
 
-/// A browser that has the file gets only a confirmation, which matters on a metered line.
-fn respond(content_type: &'static str, content: &'static str, request: &HeaderMap) -> Result<Response> {
-    let hash = blake3::hash(content.as_bytes()).to_hex();
-    let tag = [("etag", format!("\"{hash}\""))];
-    if !Conditions::of(request, "").check_read(&hash, 0)? {
-        return Ok((StatusCode::NOT_MODIFIED, HEADERS, tag).into_response());
-    }
-    Ok((HEADERS, tag, [("content-type", content_type)], content).into_response())
+async fn serve(Path(name): Path<String>, request: HeaderMap) -> Result<Response> {
+    PAGE.respond(&name, &request)
+        .ok_or_else(|| Code::NoSuchKey.with("the file manager has no such part"))
 }
 
 async fn status(State(gateway): State<Arc<Gateway>>) -> Redirect {

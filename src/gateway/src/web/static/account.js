@@ -1,9 +1,11 @@
 // The user: signing in and out, rights and quota.
 
 import { credentials, firstItem, post, read } from "./api.js";
+import { choose, Dialog } from "./dialogs.js";
 import { escaped, size } from "./format.js";
+import { html, nothing } from "./html.js";
 import { childOf } from "./names.js";
-import { box, button, choose, copyable, dialog, element, errorLine, field, paragraph, time } from "./parts.js";
+import { area, button, copyable, field, guarded, redraw, time } from "./parts.js";
 
 const TOKEN = "token";
 const MAX_TOKEN_FILE = 100_000;
@@ -98,17 +100,20 @@ function historyNote(folder) {
     : account.shared_history_budget;
   const limit = room > 0 ? ` of ${size(room)}` : "";
   const title = policy ? "Earlier versions of these files" : "Earlier versions in all folders without a quota";
-  return element("small", { title }, `${policy ? "History" : "Shared history"}: ${size(used)}${limit}`);
+  return html`<small title=${title}>${policy ? "History" : "Shared history"}: ${size(used)}${limit}</small>`;
 }
 
 /** @param {string} folder */
 export function quotaMeter(folder) {
   const policy = quotaOf(folder);
   const history = historyNote(folder);
-  if (!policy) return history && box("quota", history);
-  const meter = element("progress", { max: policy.quota, value: policy.used, ariaLabel: "Used space" });
-  meter.classList.toggle("full", policy.used > policy.quota * 0.9);
-  return box("quota", element("small", {}, `${size(policy.used)} of ${size(policy.quota)} used`), meter, history);
+  if (!policy) return history ? html`<div class="quota">${history}</div>` : nothing;
+  const { used, quota } = policy;
+  return html`<div class="quota">
+    <small>${size(used)} of ${size(quota)} used</small>
+    <progress class=${used > quota * 0.9 ? "full" : ""} max=${quota} value=${used} aria-label="Used space"></progress>
+    ${history}
+  </div>`;
 }
 
 /** Finds the token in what people paste: the token, its file, or a link. @param {string} text */
@@ -142,7 +147,7 @@ async function agreesToSwitch(known) {
   const current = known && (await read("account").catch(() => undefined));
   if (!current?.name) return true;
   const text = `You are signed in as ${escaped(current.name)}. This link signs you in with another account.`;
-  return Boolean(await choose("Switch the account?", [paragraph(text)], ["Switch"]));
+  return Boolean(await choose("Switch the account?", html`<p>${text}</p>`, ["Switch"]));
 }
 
 export function signOut() {
@@ -151,50 +156,37 @@ export function signOut() {
 }
 
 /** @param {string} problem why the last token was refused */
-export function signInForm(problem) {
-  const error = errorLine();
-  error.textContent = problem;
+export function showSignIn(problem) {
+  /** @param {string} type */
+  const input = (type) => /** @type {HTMLInputElement} */ (document.querySelector(`.sign-in [type=${type}]`));
   /** @param {string} text */
   const signIn = (text) => {
     const token = tokenIn(text);
-    if (!token) {
-      error.textContent = "There is no token in this. A token starts with “zfs_”.";
-      return;
-    }
+    if (!token) return showSignIn("There is no token in this. A token starts with “zfs_”.");
     localStorage.setItem(TOKEN, token);
-    location.reload();
+    return location.reload();
   };
-  const input = element("input", { type: "password", required: true, autocomplete: "current-password" });
-  const picker = element("input", { type: "file", hidden: true });
-  picker.onchange = async () => signIn((await picker.files?.[0]?.slice(0, MAX_TOKEN_FILE).text()) ?? "");
-  const form = element(
-    "form",
-    { className: "card stack sign-in" },
-    element("h2", {}, "Sign in"),
-    paragraph("Open the link that the operator of this network has sent you, or paste your token here."),
-    error,
-    field("Token, or the text of its file", input),
-    box(
-      "buttons",
-      element("button", { className: "primary" }, "Sign in"),
-      button("Choose the token file", () => picker.click()),
-    ),
-    paragraph("This browser stays signed in until you sign out.", "note"),
-    picker,
-  );
-  form.onsubmit = (event) => {
-    event.preventDefault();
-    signIn(input.value);
-  };
-  return form;
+  const readFile = async () => signIn((await input("file").files?.[0]?.slice(0, MAX_TOKEN_FILE).text()) ?? "");
+  const form = html`<form class="card stack sign-in" @submit=${guarded(() => signIn(input("password").value))}>
+    <h2>Sign in</h2>
+    <p>Open the link that the operator of this network has sent you, or paste your token here.</p>
+    <p class="error" role="alert">${problem}</p>
+    ${field("Token, or the text of its file", html`<input type="password" required autocomplete="current-password" />`)}
+    <div class="buttons">
+      <button class="primary">Sign in</button>${button("Choose the token file", () => input("file").click())}
+    </div>
+    <p class="note">This browser stays signed in until you sign out.</p>
+    <input type="file" hidden @change=${guarded(readFile)} />
+  </form>`;
+  redraw(form, area("content"));
+  input("password").focus();
 }
 
 export async function showAccessKey() {
   const key = await post("access-key", {});
-  dialog(
-    "S3 key",
-    paragraph("Backup programs and other S3 clients sign in with this key. It has your rights, so keep it secret."),
-    field("Access key id", copyable("Access key id", key.access_key_id)),
-    field("Secret", copyable("Secret", key.secret_access_key)),
-  );
+  const content = html`
+    <p>Backup programs and other S3 clients sign in with this key. It has your rights, so keep it secret.</p>
+    ${field("Access key id", copyable("Access key id", key.access_key_id))}
+    ${field("Secret", copyable("Secret", key.secret_access_key))}`;
+  return new Dialog("S3 key", content);
 }

@@ -179,6 +179,9 @@ export async function contentAddress(entry) {
   return replaced ? contentAddress({ ...entry, version: replaced }) : absolute(link.path);
 }
 
+/** Throws the cause if a file, which must not be empty, cannot be read now. @param {string} source */
+export const checkReadable = (source) => send(source, { headers: { Range: "bytes=0-0" } });
+
 /**
  * Returns a function that runs tasks, but only a few at a time.
  * @param {number} count

@@ -3,7 +3,9 @@
 import { address, call, Refusal } from "./api.js";
 import { count, counted } from "./format.js";
 import { childOf, isFolder, quoted } from "./names.js";
-import { box, button, changed, dialog, element, explain, notify, paragraph } from "./parts.js";
+import { button, changed, explain, notify } from "./parts.js";
+import { Dialog } from "./dialogs.js";
+import { html, nothing } from "./html.js";
 
 /** The limits of one request. The gateway allows 1 MiB, and a character takes at most three bytes. */
 const MAX_CHANGES = 1000;
@@ -31,29 +33,25 @@ export function amount(entries) {
  */
 async function withProgress(title, work) {
   const stop = new AbortController();
-  const bar = element("progress", { ariaLabel: title });
-  const text = paragraph("", "note");
-  /** @type {HTMLDialogElement | undefined} */
+  let done = 0;
+  let total = 0;
+  /** @type {Dialog | undefined} */
   let shown;
+  const content = () => html`<progress aria-label=${title} max=${total || nothing} value=${total ? done : nothing}></progress>
+    <div class="row">
+      <p class="note">${total ? `${count(done)} of ${count(total)}` : ""}</p>${button("Stop", () => shown?.close())}
+    </div>`;
   const timer = setTimeout(() => {
-    shown = dialog(
-      title,
-      bar,
-      box(
-        "row",
-        text,
-        button("Stop", () => shown?.close()),
-      ),
-    );
-    shown.addEventListener("close", () => stop.abort());
+    shown = new Dialog(title, content());
+    shown.closed.then(() => stop.abort());
   }, PATIENCE_MS);
   /** @param {BeforeUnloadEvent} event */
   const warn = (event) => event.preventDefault();
   addEventListener("beforeunload", warn);
   try {
-    return await work(stop.signal, (done, total) => {
-      Object.assign(bar, { max: total, value: done });
-      text.textContent = `${count(done)} of ${count(total)}`;
+    return await work(stop.signal, (...progress) => {
+      [done, total] = progress;
+      shown?.draw(content());
     });
   } finally {
     removeEventListener("beforeunload", warn);

@@ -7,21 +7,9 @@ import { askAboutClashes, entriesAround } from "./clashes.js";
 import { counted, escaped, size } from "./format.js";
 import { undoDeletion } from "./history.js";
 import { checkedName, filesIn, isFolder, nameOf, parentOf, quoted, Taken } from "./names.js";
-import {
-  ask,
-  box,
-  button,
-  changed,
-  choose,
-  closed,
-  dialog,
-  element,
-  field,
-  icon,
-  paragraph,
-  redraw,
-  report,
-} from "./parts.js";
+import { area, button, changed, field, icon, report } from "./parts.js";
+import { ask, choose, Dialog } from "./dialogs.js";
+import { html, nothing } from "./html.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
 
@@ -39,9 +27,8 @@ async function exists(id) {
 
 /** Resolves to the id of the new folder, or to undefined. @param {string} parent */
 export function createFolder(parent) {
-  const input = element("input", { required: true });
-  return ask("New folder", [field("Name", input)], "Create", async () => {
-    const path = parent + checkedName(input.value);
+  return ask("New folder", field("Name", html`<input required />`), "Create", async (name) => {
+    const path = parent + checkedName(name);
     if (await exists(path)) throw new Error("A file has this name. Choose another one.");
     if (await exists(`${path}/`)) throw new Error("There is a folder with this name already.");
     await call("PUT", fileAddress(`${path}/`));
@@ -70,7 +57,7 @@ export async function remove(selection) {
     restorableUntil((files.length ? files : entries).map(({ id }) => id)),
     await noteOnLinks(entries),
   ];
-  if (!(await choose(`Delete ${subject(selection)}?`, [paragraph(sentences.join(" "))], ["Delete"]))) return false;
+  if (!(await choose(`Delete ${subject(selection)}?`, html`<p>${sentences.join(" ")}</p>`, ["Delete"]))) return false;
   const folders = selection.map(({ id }) => id).filter(isFolder);
   /** @param {Entry} entry */
   const deletion = ({ id }) => ({ action: "delete", id, with_folder: folders.find((folder) => id.startsWith(folder)) });
@@ -150,7 +137,7 @@ async function relocate(selection, folder, newIdOf, isRenaming = false) {
   });
   if (!survey) return false;
   const { entries, wanted, taken, sentences, warned } = survey;
-  const warnings = sentences.map((sentence) => paragraph(sentence));
+  const warnings = sentences.map((sentence) => html`<p>${sentence}</p>`);
   const question = `${isRenaming ? "Rename" : "Move"} ${subject(moving)}?`;
   if (warnings.length && !(await choose(question, warnings, ["Continue"]))) return false;
   const choice = await askAboutClashes(taken, wanted);
@@ -189,12 +176,10 @@ export const moveInto = (selection, folder) =>
 /** @param {Entry} entry */
 export async function rename(entry) {
   const old = nameOf(entry.id);
-  const input = element("input", { value: old, required: true });
-  const asking = ask(`Rename ${quoted(entry.id)}`, [field("New name", input)], "Rename", () =>
-    checkedName(input.value),
-  );
+  const input = field("New name", html`<input id="new-name" required .value=${old} />`);
+  const asking = ask(`Rename ${quoted(entry.id)}`, input, "Rename", checkedName);
   const dot = isFolder(entry.id) ? -1 : old.lastIndexOf(".");
-  input.setSelectionRange(0, dot > 0 ? dot : old.length);
+  /** @type {HTMLInputElement} */ (area("new-name")).setSelectionRange(0, dot > 0 ? dot : old.length);
   const name = await asking;
   if (!name) return false;
   const folder = parentOf(entry.id);
@@ -204,39 +189,35 @@ export async function rename(entry) {
 /** Lets the user choose a folder, and moves the entries there. @param {Entry[]} selection @param {string} start */
 export async function move(selection, start) {
   const moved = new Set(selection.map(({ id }) => id));
-  const list = box("menu folders");
-  const heading = element("h3", {});
-  const here = button("Move here", () => shown.close("move"), "primary");
-  const create = button("New folder", async () => open((await createFolder(target)) ?? target));
-  const shown = dialog(`Move ${subject(selection)}`, heading, list, box("buttons answers", create, here));
-  list.tabIndex = -1;
+  const shown = new Dialog(`Move ${subject(selection)}`, nothing);
   let target = start;
 
   /** @param {string} folder @param {string} label */
-  const choice = (folder, label) => {
-    const control = button(
-      icon(folder.length < target.length ? "previous" : "folder"),
-      () => open(folder),
-      "with-icon",
-    );
-    control.append(label);
-    return control;
+  const choice = (folder, label) =>
+    button([icon(folder.length < target.length ? "previous" : "folder"), label], () => open(folder), "with-icon");
+  /** @param {unknown} list */
+  const draw = (list) => {
+    const create = async () => open((await createFolder(target)) ?? target);
+    const isDisabled = !canWrite(target) || selection.every(({ id }) => parentOf(id) === target);
+    shown.draw(html`<h3>To ${quoted(target)}</h3>
+      <div class="menu folders" tabindex="-1">${list}</div>
+      <div class="buttons answers">
+        ${canWrite(target) ? button("New folder", create) : nothing}
+        ${button("Move here", () => shown.close("move"), "primary", { isDisabled })}
+      </div>`);
   };
   /** @param {string} folder */
   const open = async (folder) => {
     target = folder;
-    heading.textContent = `To ${quoted(folder)}`;
-    create.hidden = !canWrite(folder);
-    here.disabled = !canWrite(folder) || selection.every(({ id }) => parentOf(id) === folder);
-    redraw(list, paragraph("Loading…", "empty"));
+    draw(html`<p class="empty">Loading…</p>`);
     const found = [...ownSubfolders(folder), ...(await allEntries({ folder }))].map(({ id }) => id);
     if (target !== folder) return;
     const subfolders = [...new Set(found)].filter((id) => isFolder(id) && id !== folder && !moved.has(id));
     subfolders.sort(new Intl.Collator(undefined, { numeric: true }).compare);
-    const up = folder === home() ? "" : choice(parentOf(folder), `Up to ${quoted(parentOf(folder))}`);
+    const up = folder === home() ? nothing : choice(parentOf(folder), `Up to ${quoted(parentOf(folder))}`);
     const choices = subfolders.map((id) => choice(id, escaped(nameOf(id))));
-    list.replaceChildren(up, ...(choices.length ? choices : [paragraph("There are no folders in it.", "empty")]));
+    draw([up, choices.length ? choices : html`<p class="empty">There are no folders in it.</p>`]);
   };
   open(start).catch(report);
-  return (await closed(shown)) === "move" && moveInto(selection, target);
+  return (await shown.closed) === "move" && moveInto(selection, target);
 }

@@ -4,7 +4,9 @@ import { restorableUntil } from "./account.js";
 import { allEntries, withContents } from "./api.js";
 import { counted } from "./format.js";
 import { childOf, isFolder, quoted } from "./names.js";
-import { choose, nameList, paragraph } from "./parts.js";
+import { nameList } from "./parts.js";
+import { choose } from "./dialogs.js";
+import { html } from "./html.js";
 
 /**
  * Returns all entries that could be in the way of new ids below a folder.
@@ -34,10 +36,6 @@ export async function askAboutClashes(taken, ids) {
   /** @type {Record<string, import("./names.js").Choice>} */
   const choices = { Skip: "skip", ...(replaceable.length && { Replace: "replace" }), "Keep both": "keep both" };
   const title = `${counted(clashes.length, "name is", "names are")} already taken in ${quoted(taken.folder)}`;
-  const label = await choose(
-    title,
-    [nameList(clashes.map((id) => id.slice(taken.folder.length))), paragraph(notes.join(" "), "note")],
-    Object.keys(choices),
-  );
-  return choices[label];
+  const names = nameList(clashes.map((id) => id.slice(taken.folder.length)));
+  return choices[await choose(title, html`${names}<p class="note">${notes.join(" ")}</p>`, Object.keys(choices))];
 }

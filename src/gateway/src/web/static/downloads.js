@@ -1,8 +1,9 @@
 // Has the browser save a file, or several as a ZIP archive.
 
-import { address, contentAddress, credentials, post } from "./api.js";
+import { address, checkReadable, contentAddress, credentials, post } from "./api.js";
 import { isFolder } from "./names.js";
-import { element, report } from "./parts.js";
+import { elementOf, report } from "./parts.js";
+import { html } from "./html.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
 
@@ -13,7 +14,10 @@ let frames = 0;
 
 /** @param {Entry} file */
 export async function downloadFile(file) {
-  element("a", { href: `${await contentAddress(file)}&download`, download: "" }).click();
+  const source = await contentAddress(file);
+  // The browser would only say that the download has failed.
+  if (file.size > 0) await checkReadable(source);
+  elementOf(html`<a href="${source}&download" download></a>`).click();
 }
 
 /**
@@ -32,10 +36,12 @@ export async function downloadArchive(folder, names, at) {
   }
   // The browser itself streams the answer to a form to the disk. Only a refusal is loaded into the frame.
   frames += 1;
-  const frame = element("iframe", { name: `download-${frames}`, hidden: true });
-  const inputs = names.map((value) => element("input", { type: "hidden", name: "name", value }));
-  const form = element("form", { action, method: "post", target: frame.name, hidden: true });
-  for (const input of inputs) form.append(input);
+  const name = `download-${frames}`;
+  const frame = /** @type {HTMLIFrameElement} */ (elementOf(html`<iframe name=${name} hidden></iframe>`));
+  const inputs = names.map((value) => html`<input type="hidden" name="name" value=${value} />`);
+  const form = /** @type {HTMLFormElement} */ (
+    elementOf(html`<form action=${action} method="post" target=${name} hidden>${inputs}</form>`)
+  );
   document.body.append(frame, form);
   frame.onload = () => {
     if (frame.contentDocument?.URL === "about:blank") return;

@@ -3,30 +3,22 @@
 import { firstItem, limited } from "./api.js";
 import { counted } from "./format.js";
 import { isFolder } from "./names.js";
-import { element } from "./parts.js";
+import { badge } from "./controls.js";
+import { html, nothing } from "./html.js";
 
-/** The tone and the meaning of each state. @type {Record<string, [string, string]>} */
-const STATES = {
-  healthy: ["good", "It has all its copies."],
-  degraded: [
-    "warning",
-    "It can be read, but has fewer copies than it should. The network replaces them if it has room.",
-  ],
-  unconfirmed: ["notice", "Its copies are not confirmed yet."],
-  unavailable: ["critical", "It cannot be read until a storage node returns."],
-  lost: ["critical", "No copy of some part of it is left."],
+/** The meaning of each state. @type {Record<string, string>} */
+const MEANINGS = {
+  healthy: "It has all its copies.",
+  degraded: "It can be read, but has fewer copies than it should. The network replaces them if it has room.",
+  unconfirmed: "Its copies are not confirmed yet.",
+  unavailable: "It cannot be read until a storage node returns.",
+  lost: "No copy of some part of it is left.",
 };
 
 const check = limited(2);
 
-/** The labels of the files that the list does not show to be healthy. @type {Map<string, HTMLElement>} */
-let doubts = new Map();
-
-/** @param {HTMLElement} label @param {string} state */
-function fill(label, state) {
-  const [tone, meaning] = STATES[state] ?? ["muted", ""];
-  return Object.assign(label, { textContent: state, className: `badge ${tone}`, title: meaning });
-}
+/** The states of the files that the list does not show to be healthy. @type {Map<string, string>} */
+const doubts = new Map();
 
 /** @param {string} id @returns {Promise<string>} */
 async function stateOf(id) {
@@ -37,19 +29,18 @@ async function stateOf(id) {
 /** @param {string} id */
 export async function healthInWords(id) {
   const state = await stateOf(id);
-  return STATES[state] ? `This file is ${state}. ${STATES[state][1]}` : "The health of this file is not known.";
+  return MEANINGS[state] ? `This file is ${state}. ${MEANINGS[state]}` : "The health of this file is not known.";
 }
 
-/** @param {string} id @param {HTMLElement} label */
-function update(id, label) {
+/** @param {string} id */
+function update(id) {
   check(async () => {
-    if (!label.isConnected) {
+    if (!document.querySelector(`[data-doubt="${CSS.escape(id)}"]`)) {
       doubts.delete(id);
       return;
     }
-    const state = await stateOf(id).catch(() => "unknown");
-    // A large folder is not checked again, so only the list itself may say "healthy".
-    fill(label, state === "healthy" ? "" : state);
+    doubts.set(id, await stateOf(id).catch(() => "unknown"));
+    dispatchEvent(new Event("healthchange"));
   });
 }
 
@@ -58,21 +49,18 @@ function update(id, label) {
  * @param {boolean} isFresh the list is read again at least once a minute. An older one must not say "healthy".
  */
 export function healthLabel({ id, copies, size, target }, isFresh) {
-  if (isFolder(id) || target !== undefined || (copies && !isFresh) || size === 0) return "";
-  if (copies)
-    return Object.assign(fill(element("span", {}), "healthy"), {
-      title: `It has ${counted(copies, "copy", "copies")}.`,
-    });
-  const known = doubts.get(id);
-  if (known) return known;
-  const label = fill(element("span", {}), "checking");
-  doubts.set(id, label);
-  queueMicrotask(() => update(id, label));
-  return label;
+  if (isFolder(id) || target !== undefined || (copies && !isFresh) || size === 0) return nothing;
+  if (copies) return badge("healthy", "healthy", `It has ${counted(copies, "copy", "copies")}.`);
+  if (!doubts.has(id)) {
+    doubts.set(id, "checking");
+    queueMicrotask(() => update(id));
+  }
+  const state = doubts.get(id) ?? "";
+  // A large folder is not checked again, so only the list itself may say "healthy".
+  return html`<span data-doubt=${id}>${state === "healthy" ? nothing : badge(state, state, MEANINGS[state])}</span>`;
 }
 
 /** Checks the doubtful files on the page again. */
 export function recheckDoubts() {
-  doubts = new Map([...doubts].filter(([, label]) => label.isConnected));
-  for (const [id, label] of doubts) update(id, label);
+  for (const id of doubts.keys()) update(id);
 }

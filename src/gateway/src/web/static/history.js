@@ -7,22 +7,9 @@ import { downloadFile } from "./downloads.js";
 import { count, escaped, size } from "./format.js";
 import { healthInWords } from "./health.js";
 import { childOf, filesIn, isFolder, nameOf, parentOf, quoted } from "./names.js";
-import {
-  ask,
-  box,
-  button,
-  buttons,
-  choose,
-  dialog,
-  element,
-  exactTime,
-  field,
-  icon,
-  nameList,
-  notify,
-  paragraph,
-  time,
-} from "./parts.js";
+import { area, button, exactTime, field, icon, nameList, notify, time } from "./parts.js";
+import { ask, choose, closeDialogs, Dialog } from "./dialogs.js";
+import { html, nothing } from "./html.js";
 import { goTo } from "./place.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
@@ -128,7 +115,7 @@ export async function undoDeletion(deleted) {
   if (versions.length < ids.size) {
     const text = `Only ${amount(versions)} of the ${amount(deleted)} can still be restored.`;
     if (!versions.length) throw new Error("It is too late: the deleted files are not kept any more.");
-    if (!(await choose("Restore the rest?", [paragraph(text)], ["Restore"]))) return;
+    if (!(await choose("Restore the rest?", html`<p>${text}</p>`, ["Restore"]))) return;
   }
   await restore(versions, false);
 }
@@ -158,41 +145,51 @@ export async function showDeleted(folder) {
   const existing = new Set([...found.ids].map((id) => childOf(folder, id)));
   for (const [child, versions] of groups) groups.set(child, lastContent(child, versions, existing.has(child)));
   const deleted = [...missing.filter(({ id }) => id === folder), ...[...groups.values()].flat()];
-  /** @param {string} subfolder */
-  const openButton = (subfolder) => {
-    const control = button("Open", () => {
-      shown.close();
-      return showDeleted(subfolder);
-    });
-    control.ariaLabel = `Open ${escaped(nameOf(subfolder))}`;
-    return control;
-  };
-  /** @param {string} label @param {Version[]} versions */
-  const restoreButton = (label, versions) =>
-    button(label, () => {
-      shown.close();
-      return restore(versions, false);
-    });
-  const rows = [...groups].slice(0, MAX_ROWS).map(([id, versions]) => {
-    const content = isFolder(id) ? amount(versions) : size(versions[0]?.size);
-    const until = versions.reduce((least, { expiresAt }) => Math.min(least, expiresAt), Infinity);
-    const facts = `${content} · deleted ${time(versions[0]?.endedAt ?? 0)} · kept until ${time(until)}`;
-    const action = restoreButton("Restore", versions);
-    action.ariaLabel = `Restore ${escaped(nameOf(id))}`;
-    const text = box("", paragraph(escaped(nameOf(id))), element("small", {}, facts));
-    const actions = buttons(isFolder(id) ? openButton(id) : "", canWrite(id) ? action : "");
-    return element("li", {}, icon(isFolder(id) ? "folder" : "file"), text, actions);
-  });
-  const shown = dialog(
-    `Deleted from ${quoted(folder)}`,
-    rows.length
-      ? element("ul", { className: "items" }, ...rows)
-      : paragraph("No deleted files are kept here.", "empty"),
-    groups.size > MAX_ROWS ? paragraph(`${count(groups.size - MAX_ROWS)} older ones are not listed.`, "note") : "",
-    groups.size > 1 && canWrite(folder)
-      ? box("buttons answers", restoreButton(`Restore all ${amount(deleted)}`, deleted))
-      : "",
-  );
+  const rows = [...groups].slice(0, MAX_ROWS).map(([id, versions]) => deletedRow(id, versions));
+  const restoreAll = button(`Restore all ${amount(deleted)}`, closing(() => restore(deleted, false)));
+  const content = html`
+    ${rows.length ? html`<ul class="items">${rows}</ul>` : html`<p class="empty">No deleted files are kept here.</p>`}
+    ${groups.size > MAX_ROWS ? html`<p class="note">${count(groups.size - MAX_ROWS)} older ones are not listed.</p>` : nothing}
+    ${groups.size > 1 && canWrite(folder) ? html`<div class="buttons answers">${restoreAll}</div>` : nothing}`;
+  new Dialog(`Deleted from ${quoted(folder)}`, content);
+}
+
+/** Returns an action that first closes the dialogs. @param {() => unknown} action */
+const closing = (action) => () => {
+  closeDialogs();
+  return action();
+};
+
+/** @param {string} id of a file or a folder @param {Version[]} versions the latest first */
+function deletedRow(id, versions) {
+  const name = escaped(nameOf(id));
+  const content = isFolder(id) ? amount(versions) : size(versions[0]?.size);
+  const until = versions.reduce((least, { expiresAt }) => Math.min(least, expiresAt), Infinity);
+  const open = closing(() => showDeleted(id));
+  const bringBack = closing(() => restore(versions, false));
+  return html`<li>
+    ${icon(isFolder(id) ? "folder" : "file")}
+    <div><p>${name}</p><small>${content} · deleted ${time(versions[0]?.endedAt ?? 0)} · kept until ${time(until)}</small></div>
+    <div class="buttons">
+      ${isFolder(id) ? button("Open", open, "", { label: `Open ${name}` }) : nothing}
+      ${canWrite(id) ? button("Restore", bringBack, "", { label: `Restore ${name}` }) : nothing}
+    </div>
+  </li>`;
+}
+
+/** @param {Version} version */
+function versionRow(version) {
+  const name = version.earlierId ? ` · as “${escaped(version.earlierId)}”` : "";
+  const bringBack = closing(() => restore([version], true));
+  return html`<li>
+    <div>
+      <p>Until ${exactTime(version.endedAt)}</p>
+      <small>${size(version.size)}${name} · kept until ${time(version.expiresAt)}</small>
+    </div>
+    <div class="buttons">
+      ${button("Download", () => downloadFile(version))} ${canWrite(version.id) ? button("Restore", bringBack) : nothing}
+    </div>
+  </li>`;
 }
 
 /** Shows the health of a file, and its earlier versions. @param {Entry} file */
@@ -203,41 +200,17 @@ export async function showVersions(file) {
     if (version.id !== file.id) break;
     versions.unshift(version);
   }
-  const rows = versions.slice(0, MAX_ROWS).map((version) => {
-    const name = version.earlierId ? ` · as “${escaped(version.earlierId)}”` : "";
-    const facts = `${size(version.size)}${name} · kept until ${time(version.expiresAt)}`;
-    const bringBack = () => {
-      for (const open of document.querySelectorAll("dialog")) open.close();
-      return restore([version], true);
-    };
-    const actions = buttons(
-      button("Download", () => downloadFile(version)),
-      canWrite(file.id) ? button("Restore", bringBack) : "",
-    );
-    return element(
-      "li",
-      {},
-      box("", paragraph(`Until ${exactTime(version.endedAt)}`), element("small", {}, facts)),
-      actions,
-    );
-  });
-  const health = paragraph("Checking…");
-  dialog(
-    escaped(nameOf(file.id)),
-    element("h3", {}, "Earlier versions"),
-    rows.length ? element("ul", { className: "items" }, ...rows) : paragraph("None are kept.", "empty"),
-    element("h3", {}, "Health"),
-    health,
-  );
+  const rows = versions.slice(0, MAX_ROWS).map(versionRow);
+  /** @param {unknown} health */
+  const content = (health) => html`<h3>Earlier versions</h3>
+    ${rows.length ? html`<ul class="items">${rows}</ul>` : html`<p class="empty">None are kept.</p>`}
+    <h3>Health</h3>
+    ${health}`;
+  const shown = new Dialog(escaped(nameOf(file.id)), content(html`<p>Checking…</p>`));
   const [meaning, why] = await Promise.all([healthInWords(file.id), read("why", { id: file.id })]);
-  const details = element(
-    "details",
-    {},
-    element("summary", {}, "For the operator"),
-    paragraph(escaped(why.summary), "note"),
-  );
-  health.textContent = meaning;
-  health.after(details);
+  const health = html`<p>${meaning}</p>
+    <details><summary>For the operator</summary><p class="note">${escaped(why.summary)}</p></details>`;
+  shown.draw(content(health));
 }
 
 /** Returns a time as a field for dates needs it. @param {number} milliseconds */
@@ -248,24 +221,22 @@ function localText(milliseconds) {
 
 /** Asks for a moment, and goes there. @param {import("./place.js").Place} place */
 export async function chooseMoment({ folder, at }) {
-  const input = element("input", { type: "datetime-local", step: "1", required: true });
-  input.value = localText(Date.parse(at ?? "") || now() - 60_000);
   const shortcuts = AGES_IN_MINUTES.map(([label, minutes]) =>
     button(label, () => {
+      const input = /** @type {HTMLInputElement} */ (area("moment"));
       input.value = localText(now() - minutes * 60_000);
       input.form?.requestSubmit();
     }),
   );
-  const moment = await ask(
-    "Show this folder as it was",
-    [field("Date and time", input), buttons(...shortcuts)],
-    "Show",
-    () => {
-      const chosen = new Date(input.value);
-      if (chosen.getTime() > now() + 1_000) throw new Error("This moment is in the future.");
-      return chosen.toISOString();
-    },
-  );
+  const start = localText(Date.parse(at ?? "") || now() - 60_000);
+  const content = html`
+    ${field("Date and time", html`<input id="moment" type="datetime-local" step="1" required .value=${start} />`)}
+    <div class="buttons">${shortcuts}</div>`;
+  const moment = await ask("Show this folder as it was", content, "Show", (text) => {
+    const chosen = new Date(text);
+    if (chosen.getTime() > now() + 1_000) throw new Error("This moment is in the future.");
+    return chosen.toISOString();
+  });
   if (moment) goTo({ folder, at: moment });
 }
 
@@ -291,10 +262,8 @@ export async function restoreMoment(selection, { folder, at = "" }) {
     "Newer files stay, and so do files that were renamed or moved: you will have those twice.",
   ];
   const files = filesIn(different);
-  const content = [
-    nameList((files.length ? files : different).map(({ id }) => id.slice(folder.length))),
-    paragraph(sentences.join(" "), "note"),
-  ];
+  const names = nameList((files.length ? files : different).map(({ id }) => id.slice(folder.length)));
+  const content = html`${names}<p class="note">${sentences.join(" ")}</p>`;
   if (!(await choose(`Restore ${amount(different)}?`, content, ["Restore"]))) return;
   await restore(different, true);
   goTo({ folder });

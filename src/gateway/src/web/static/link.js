@@ -6,102 +6,100 @@ import { watchDragging } from "./dragging.js";
 import { count, escaped, size } from "./format.js";
 import { Listing, viewSwitch } from "./listing.js";
 import { nameOf, quoted } from "./names.js";
-import { box, button, element, explain, icon, logo, paragraph, redraw, report, time, tray } from "./parts.js";
+import { area, button, explain, icon, loading, redraw, report, time } from "./parts.js";
+import { html } from "./html.js";
 import { breadcrumbs, fragmentOf, placeInAddress } from "./place.js";
-import { kindOf, preview } from "./previews.js";
+import { kindOf, showPreview } from "./previews.js";
 import { picker, remindOfUnfinished, uploadButton } from "./uploads.js";
 import { showViewer } from "./viewer.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
 /** @typedef {{id: string, method: string, expires_at: number, free_size: number, file: Entry | null}} Shared */
 
-const main = element("main", { className: "stack" });
-const validity = element("small", { className: "user" });
+/** @param {unknown} content */
+const show = (content) => redraw(content, area("content"));
 
 /** Chat programs often take the punctuation after a link for a part of it. */
 const secretInAddress = () => /^#([\w-]*)/.exec(location.hash)?.[1] ?? "";
 
 /** @param {Entry} file */
-async function showFile(file) {
-  const stage = box("stage", paragraph("Loading…", "empty"));
-  const name = element("h2", {}, escaped(nameOf(file.id)));
-  const title = box("", name, element("small", {}, `${size(file.size)} · ${time(file.modified)}`));
-  const save = button("Download", () => downloadFile(file), "primary");
-  main.replaceChildren(box("card stack shared", box("title", title, save), stage));
-  stage.replaceChildren(await preview(file).catch((error) => paragraph(explain(error), "error")));
+function showFile(file) {
+  showPreview(file, (content) =>
+    show(html`<div class="card stack shared">
+      <div class="title">
+        <div><h2>${escaped(nameOf(file.id))}</h2><small>${size(file.size)} · ${time(file.modified)}</small></div>
+        ${downloadButton(file)}
+      </div>
+      <div class="stage">${content}</div>
+    </div>`),
+  );
 }
+
+/** @param {Entry} file */
+const downloadButton = (file) => button("Download", () => downloadFile(file), "primary");
 
 /** @param {string} top */
 async function showFolder(top) {
-  const path = element("nav", { ariaLabel: "Folder" });
-  const tools = element("div", { className: "tools", tabIndex: -1 });
+  let problem = "";
   /** @param {string} folder */
   const linkTo = (folder) => `#${credentials.link}&${fragmentOf({ folder }).slice(1)}`;
-  const drawTools = () => {
+  const draw = () => {
     const { selection, folder } = listing;
     const save = selection.length
       ? button(`Download ${count(selection.length)} selected`, () => download(selection, { folder }), "primary")
       : button("Download all", () => downloadArchive(folder, []), "primary");
-    redraw(tools, save, box("spacer"), viewSwitch(listing));
+    const tools = html`<div class="tools" tabindex="-1">${save}<div class="spacer"></div>${viewSwitch(listing)}</div>`;
+    const content = problem ? html`<p class="error" role="alert">${problem}</p>` : [tools, listing.view()];
+    show(html`${breadcrumbs(top, folder, linkTo)}${content}`);
   };
-  const listing = new Listing({
-    linkTo,
-    open: (first, files) =>
-      showViewer(first, files, (file) => [button("Download", () => downloadFile(file), "primary")]),
-    onSelect: drawTools,
-  });
+  const listing = new Listing({ linkTo, draw, open: (first, files) => showViewer(first, files, downloadButton) });
   const open = async () => {
     const { folder } = placeInAddress(top);
-    path.replaceChildren(...breadcrumbs(top, folder, linkTo));
+    problem = "";
     listing.reset(folder, "This folder is empty.");
-    if (!(await listing.load({ folder }))) return;
-    const photos = listing.entries.filter((entry) => kindOf(entry) === "image");
-    listing.isGrid = photos.length > listing.entries.length / 4;
-    listing.draw();
+    try {
+      if (!(await listing.load({ folder }))) return;
+      const photos = listing.entries.filter((entry) => kindOf(entry) === "image");
+      listing.isGrid = photos.length > listing.entries.length / 4;
+    } catch (error) {
+      problem = explain(error);
+    }
+    draw();
   };
-  main.replaceChildren(path, tools, listing.element);
-  addEventListener("hashchange", () => open().catch(showFailure));
+  addEventListener("hashchange", open);
   await open();
 }
 
 /** @param {Shared} shared */
-function showDropZone({ id, free_size }) {
+function showDropZone(shared) {
   const input = picker(() => "", false);
-  const room = paragraph("", "note");
-  /** @param {number} bytes */
-  const showRoom = (bytes) => room.replaceChildren(`There is room for ${size(bytes)}.`);
-  showRoom(free_size);
-  const explanation = paragraph(
-    "Drop files here, or choose them. You cannot see what others have sent, and they cannot see yours through this link.",
-  );
-  const title = element("h2", {}, `Send files to ${quoted(id)}`);
-  main.replaceChildren(
-    box("card stack drop-zone", icon("upload"), title, explanation, uploadButton(input), room, input),
-  );
+  /** @param {Shared} current */
+  const draw = ({ id, free_size }) =>
+    show(html`<div class="card stack drop-zone">
+      ${icon("upload")}
+      <h2>Send files to ${quoted(id)}</h2>
+      <p>Drop files here, or choose them. You cannot see what others have sent, and they cannot see yours through this link.</p>
+      ${uploadButton(input)}
+      <p class="note">There is room for ${size(free_size)}.</p>
+      ${input}
+    </div>`);
+  draw(shared);
   watchDragging({ shownFolder: () => "", accepts: () => true });
-  addEventListener("fileschange", () => read("link").then((shared) => showRoom(shared.free_size), report));
+  addEventListener("fileschange", () => read("link").then(draw, report));
   remindOfUnfinished();
 }
 
-/** @param {unknown} error */
-function showFailure(error) {
-  validity.replaceChildren();
-  main.replaceChildren(
-    box("card stack sign-in", element("h2", {}, "This link cannot be opened"), paragraph(explain(error))),
-  );
-}
-
-document.body.append(element("header", {}, logo(), element("h1", {}, "ZephyrFS"), validity), main, tray);
+show(loading());
 credentials.link = secretInAddress();
 addEventListener("hashchange", () => secretInAddress() !== credentials.link && location.reload());
 try {
   /** @type {Shared} */
   const shared = await read("link");
   document.title = `${escaped(nameOf(shared.id))} · ZephyrFS`;
-  validity.textContent = `Valid until ${time(shared.expires_at * 1000)}`;
+  area("validity").textContent = `Valid until ${time(shared.expires_at * 1000)}`;
   if (shared.method === "DROP") showDropZone(shared);
-  else if (shared.file) await showFile(shared.file);
+  else if (shared.file) showFile(shared.file);
   else await showFolder(shared.id);
 } catch (error) {
-  showFailure(error);
+  show(html`<div class="card stack sign-in"><h2>This link cannot be opened</h2><p>${explain(error)}</p></div>`);
 }

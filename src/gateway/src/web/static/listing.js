@@ -3,7 +3,8 @@
 import { contentAddress, limited, pages } from "./api.js";
 import { count, escaped, size } from "./format.js";
 import { isFolder, nameOf, parentOf } from "./names.js";
-import { box, button, element, icon, iconButton, paragraph, redraw, time } from "./parts.js";
+import { area, button, elementOf, icon, iconButton, loading, time } from "./parts.js";
+import { html, nothing, render } from "./html.js";
 import { kindOf } from "./previews.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
@@ -12,9 +13,9 @@ import { kindOf } from "./previews.js";
  * @typedef {object} Behaviour
  * @property {(folder: string) => string} linkTo
  * @property {(file: Entry, files: Entry[]) => unknown} open
- * @property {() => void} onSelect
+ * @property {() => void} draw draws the page, with the `view` of the list
  * @property {(entry: Entry) => unknown} [showMenu]
- * @property {(entry: Entry) => Node | string} [health]
+ * @property {(entry: Entry) => unknown} [health]
  */
 
 /** A browser stays quick with this many rows, however large the folder is. */
@@ -33,7 +34,6 @@ const ORDERS = {
 const loadPhoto = limited(3);
 
 export class Listing {
-  element = element("section", { className: "card listing", ariaLabel: "Files", tabIndex: -1 });
   /** @type {Entry[]} */
   entries = [];
   /** @type {Set<string>} */
@@ -114,13 +114,13 @@ export class Listing {
   /** @param {Entry[]} entries */
   select(entries) {
     this.selected = new Set(entries.map(({ id }) => id));
-    this.draw();
+    this.behaviour.draw();
   }
 
   /** @param {Entry[]} entries */
   #show(entries) {
     this.entries = this.#sorted(entries);
-    this.draw();
+    this.behaviour.draw();
   }
 
   /** @param {Entry[]} entries */
@@ -136,35 +136,36 @@ export class Listing {
     );
   }
 
-  draw() {
+  view() {
     this.#page = Math.max(0, Math.min(this.#page, Math.ceil(this.entries.length / PAGE) - 1));
     const shown = this.entries.slice(this.#page * PAGE, (this.#page + 1) * PAGE);
-    if (!shown.length) redraw(this.element, paragraph(this.isLoading ? "Loading…" : this.emptyText, "empty nothing"));
-    else redraw(this.element, this.isGrid ? this.#grid(shown) : this.#table(shown), this.#pager(shown.length));
-    this.behaviour.onSelect();
+    const none = this.isLoading ? loading() : html`<p class="empty nothing">${this.emptyText}</p>`;
+    const content = shown.length ? [this.isGrid ? this.#grid(shown) : this.#table(shown), this.#pager(shown.length)] : none;
+    return html`<section id="listing" class="card listing" aria-label="Files" tabindex="-1">${content}</section>`;
   }
 
   /** @param {number} length of the page */
   #pager(length) {
     const total = this.entries.length;
-    if (total <= PAGE && !this.isLoading) return "";
+    if (total <= PAGE && !this.isLoading) return nothing;
     /** @param {number} page */
     const turnTo = (page) => {
       this.#page = page;
-      this.draw();
-      this.element.scrollIntoView();
+      this.behaviour.draw();
+      area("listing").scrollIntoView();
     };
+    const choose = (/** @type {Event} */ event) => turnTo(/** @type {HTMLSelectElement} */ (event.target).selectedIndex);
     const first = this.#page * PAGE;
-    const options = Array.from({ length: Math.ceil(total / PAGE) }, (_, page) => new Option(`Page ${page + 1}`));
-    const choice = element("select", { ariaLabel: "Page" }, ...options);
-    choice.selectedIndex = this.#page;
-    choice.onchange = () => turnTo(choice.selectedIndex);
-    const previous = iconButton("previous", "Previous page", () => turnTo(this.#page - 1));
-    const next = iconButton("next", "Next page", () => turnTo(this.#page + 1));
-    previous.disabled = first === 0;
-    next.disabled = first + length === total;
-    const range = `${count(first + 1)}–${count(first + length)} of ${count(total)}${this.isLoading ? " so far…" : ""}`;
-    return box("pager", element("small", {}, range), previous, choice, next);
+    const options = Array.from(
+      { length: Math.ceil(total / PAGE) },
+      (_, page) => html`<option .selected=${page === this.#page}>Page ${page + 1}</option>`,
+    );
+    return html`<div class="pager">
+      <small>${count(first + 1)}–${count(first + length)} of ${count(total)}${this.isLoading ? " so far…" : ""}</small>
+      ${iconButton("previous", "Previous page", () => turnTo(this.#page - 1), first === 0)}
+      <select aria-label="Page" @change=${choose}>${options}</select>
+      ${iconButton("next", "Next page", () => turnTo(this.#page + 1), first + length === total)}
+    </div>`;
   }
 
   /** @param {string} order */
@@ -178,130 +179,117 @@ export class Listing {
       this.#show(this.entries);
     };
     const arrow = this.#isDescending ? " ↓" : " ↑";
-    const control = button(order + (isActive ? arrow : ""), sort, isActive ? "plain sort active" : "plain sort");
-    control.ariaLabel = `Sort by ${order.toLowerCase()}`;
-    return control;
+    return html`<button type="button" class="plain sort ${isActive ? "active" : ""}" aria-label="Sort by ${order.toLowerCase()}"
+      @click=${sort}>${order}${isActive ? arrow : ""}</button>`;
   }
 
   #allBox() {
     const isAll = this.selected.size === this.entries.length;
-    const input = element("input", {
-      type: "checkbox",
-      ariaLabel: "Select all",
-      checked: isAll,
-      disabled: this.isLoading,
-    });
-    input.indeterminate = !isAll && this.selected.size > 0;
-    input.onclick = () => this.select(isAll ? [] : this.entries);
-    return element("label", { className: "check" }, input);
+    return html`<label class="check"><input type="checkbox" aria-label="Select all" ?disabled=${this.isLoading} .checked=${isAll}
+      .indeterminate=${!isAll && this.selected.size > 0} @click=${() => this.select(isAll ? [] : this.entries)} /></label>`;
   }
 
   /** With the shift key, it selects a range. @param {Entry} entry */
   #box(entry) {
-    const input = element("input", { type: "checkbox", ariaLabel: `Select ${this.#path(entry)}` });
-    input.checked = this.selected.has(entry.id);
-    input.onclick = (event) => {
+    const isSelected = this.selected.has(entry.id);
+    /** @param {MouseEvent} event */
+    const toggle = (event) => {
       const here = this.entries.indexOf(entry);
       const anchor = event.shiftKey ? this.entries.findIndex(({ id }) => id === this.#anchor) : -1;
       const range = anchor < 0 ? [entry] : this.entries.slice(Math.min(here, anchor), Math.max(here, anchor) + 1);
       for (const { id } of range) {
-        if (input.checked) this.selected.add(id);
-        else this.selected.delete(id);
+        if (isSelected) this.selected.delete(id);
+        else this.selected.add(id);
       }
       this.#anchor = entry.id;
-      this.draw();
+      this.behaviour.draw();
     };
-    return element("label", { className: "check" }, input);
+    return html`<label class="check"><input type="checkbox" aria-label="Select ${this.#path(entry.id)}" .checked=${isSelected}
+      @click=${toggle} /></label>`;
   }
 
-  /** @param {Entry} entry */
-  #path({ id }) {
+  /** @param {string} id */
+  #path(id) {
     return escaped(id.slice(this.folder.length).replace(/\/$/, ""));
   }
 
-  /** The control that opens an entry. @param {Entry} entry @param {Node} picture */
+  /** The control that opens an entry. @param {Entry} entry @param {unknown} picture */
   #opener(entry, picture) {
-    const name = element("span", {}, escaped(nameOf(entry.id)));
+    const content = html`${picture}<span>${escaped(nameOf(entry.id))}</span>`;
     const files = () => this.entries.filter(({ id }) => !isFolder(id));
-    const control = isFolder(entry.id)
-      ? element("a", { href: this.behaviour.linkTo(entry.id), draggable: false })
-      : button("", () => this.behaviour.open(entry, files()));
-    control.className = "name";
-    control.append(picture, name);
-    return control;
+    return isFolder(entry.id)
+      ? html`<a class="name" href=${this.behaviour.linkTo(entry.id)} draggable="false">${content}</a>`
+      : button(content, () => this.behaviour.open(entry, files()), "name");
   }
 
   /** @param {Entry} entry */
   #menuButton(entry) {
     const { showMenu } = this.behaviour;
-    return showMenu ? iconButton("more", `Actions for ${this.#path(entry)}`, () => showMenu(entry)) : "";
-  }
-
-  /** Marks a row or a tile for styles, and for dragging. @param {HTMLElement} item @param {Entry} entry */
-  #marked(item, entry) {
-    item.classList.toggle("selected", this.selected.has(entry.id));
-    item.draggable = Boolean(this.behaviour.showMenu);
-    item.dataset.id = entry.id;
-    if (isFolder(entry.id)) item.dataset.folder = entry.id;
-    return item;
+    return showMenu ? iconButton("more", `Actions for ${this.#path(entry.id)}`, () => showMenu(entry)) : nothing;
   }
 
   /** @param {Entry[]} entries */
   #table(entries) {
-    const health = entries.map((entry) => this.behaviour.health?.(entry) ?? "");
-    /** @param {string} order */
-    const head = (order) => {
-      const cell = element("th", { className: order.toLowerCase() }, this.#sortButton(order));
-      if (order === this.#order) cell.ariaSort = this.#isDescending ? "descending" : "ascending";
-      return cell;
-    };
-    const heads = [
-      element("th", {}, this.#allBox()),
-      ...Object.keys(ORDERS).map(head),
-      element("th", { className: "health" }, health.some(Boolean) ? "Health" : ""),
-      element("td", { className: "actions" }),
-    ];
-    const rows = entries.map((entry, at) => {
-      const parent = parentOf(entry.id);
-      const place = parent === this.folder ? "" : element("small", {}, `in ${this.#path({ ...entry, id: parent })}`);
-      const isFile = !isFolder(entry.id);
-      const row = element(
-        "tr",
-        {},
-        element("td", {}, this.#box(entry)),
-        element("td", { className: "name-cell" }, this.#opener(entry, iconOf(entry)), place),
-        element("td", { className: "size" }, isFile ? size(entry.size) : ""),
-        element("td", { className: "modified" }, isFile ? time(entry.modified) : ""),
-        element("td", { className: "health" }, health[at] ?? ""),
-        element("td", { className: "actions" }, this.#menuButton(entry)),
-      );
-      return this.#marked(row, entry);
-    });
-    return element("table", {}, element("thead", {}, element("tr", {}, ...heads)), element("tbody", {}, ...rows));
+    const health = entries.map((entry) => this.behaviour.health?.(entry) ?? nothing);
+    const direction = this.#isDescending ? "descending" : "ascending";
+    const heads = Object.keys(ORDERS).map(
+      (order) => html`<th class=${order.toLowerCase()} aria-sort=${order === this.#order ? direction : nothing}
+        >${this.#sortButton(order)}</th>`,
+    );
+    return html`<table>
+      <thead><tr>
+        <th>${this.#allBox()}</th>${heads}
+        <th class="health">${health.some((label) => label !== nothing) ? "Health" : ""}</th><td class="actions"></td>
+      </tr></thead>
+      <tbody>${entries.map((entry, at) => this.#row(entry, health[at]))}</tbody>
+    </table>`;
+  }
+
+  /** @param {Entry} entry @param {unknown} health */
+  #row(entry, health) {
+    const { id } = entry;
+    const parent = parentOf(id);
+    const place = html`<small>in <a href=${this.behaviour.linkTo(parent)} draggable="false">${this.#path(parent)}</a></small>`;
+    return html`<tr class=${this.selected.has(id) ? "selected" : ""} draggable=${Boolean(this.behaviour.showMenu)} data-id=${id}
+      data-folder=${isFolder(id) ? id : nothing}>
+      <td>${this.#box(entry)}</td>
+      <td class="name-cell">${this.#opener(entry, iconOf(entry))}${parent === this.folder ? nothing : place}</td>
+      <td class="size">${isFolder(id) ? nothing : size(entry.size)}</td>
+      <td class="modified">${isFolder(id) ? nothing : time(entry.modified)}</td>
+      <td class="health">${health}</td>
+      <td class="actions">${this.#menuButton(entry)}</td>
+    </tr>`;
   }
 
   /** @param {Entry[]} entries */
   #grid(entries) {
-    const tiles = entries.map((entry) => {
-      const opener = this.#opener(entry, this.#picture(entry));
-      return this.#marked(element("li", {}, opener, this.#box(entry), this.#menuButton(entry)), entry);
-    });
-    const head = box("grid-head", this.#allBox(), ...Object.keys(ORDERS).map((order) => this.#sortButton(order)));
-    return box("", head, element("ul", { className: "grid" }, ...tiles));
+    const tiles = entries.map(
+      (entry) => html`<li class=${this.selected.has(entry.id) ? "selected" : ""} draggable=${Boolean(this.behaviour.showMenu)}
+        data-id=${entry.id} data-folder=${isFolder(entry.id) ? entry.id : nothing}>
+        ${this.#opener(entry, this.#picture(entry))}${this.#box(entry)}${this.#menuButton(entry)}
+      </li>`,
+    );
+    return html`<div class="grid-head">${this.#allBox()}${Object.keys(ORDERS).map((order) => this.#sortButton(order))}</div>
+      <ul class="grid">${tiles}</ul>`;
   }
 
   /** Returns an icon, which a photo replaces when it comes into view. @param {Entry} entry */
   #picture(entry) {
+    if (kindOf(entry) !== "image") return html`<div class="picture">${iconOf(entry)}</div>`;
     const key = JSON.stringify([entry.id, entry.size, entry.modified]);
     const known = this.#pictures.get(key);
     if (known) return known;
-    const frame = box("picture", iconOf(entry));
-    if (kindOf(entry) !== "image") return frame;
+    const frame = elementOf(html`<div class="picture"></div>`);
+    render(iconOf(entry), frame);
     this.#pictures.set(key, frame);
     this.#loaders.set(frame, async () => {
-      const photo = element("img", { src: await contentAddress(entry), alt: "", draggable: false, decoding: "async" });
-      await new Promise((resolve, reject) => Object.assign(photo, { onload: resolve, onerror: reject }));
-      frame.replaceChildren(photo);
+      try {
+        const photo = elementOf(html`<img src=${await contentAddress(entry)} alt="" draggable="false" decoding="async" />`);
+        await new Promise((resolve, reject) => Object.assign(photo, { onload: resolve, onerror: reject }));
+        render(photo, frame);
+      } catch {
+        render(html`${iconOf(entry)}<small>No preview</small>`, frame);
+      }
     });
     this.#observer.observe(frame);
     return frame;
@@ -318,7 +306,7 @@ export class Listing {
         if (!load || !target.isConnected || !target.classList.contains("in-view")) return;
         this.#loaders.delete(target);
         this.#observer.unobserve(target);
-        await load().catch(() => target.append(element("small", {}, "No preview")));
+        await load();
       });
     }
   }
@@ -335,9 +323,7 @@ export function viewSwitch(listing, remember) {
   const toggle = () => {
     listing.isGrid = !listing.isGrid;
     remember?.();
-    listing.draw();
+    listing.behaviour.draw();
   };
-  const control = button(icon(listing.isGrid ? "list" : "grid"), toggle, "with-icon");
-  control.append(listing.isGrid ? "List" : "Photos");
-  return control;
+  return button(listing.isGrid ? [icon("list"), "List"] : [icon("grid"), "Photos"], toggle, "with-icon");
 }

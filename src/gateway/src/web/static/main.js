@@ -10,7 +10,7 @@ import {
   ownSubfolders,
   quotaMeter,
   showAccessKey,
-  signInForm,
+  showSignIn,
   signOut,
 } from "./account.js";
 import { actionsFor, canMove, folderActions } from "./actions.js";
@@ -21,21 +21,9 @@ import { count, escaped, names } from "./format.js";
 import { healthLabel, recheckDoubts } from "./health.js";
 import { Listing, viewSwitch } from "./listing.js";
 import { nameOf, quoted } from "./names.js";
-import {
-  box,
-  button,
-  element,
-  errorLine,
-  exactTime,
-  explain,
-  iconButton,
-  logo,
-  menu,
-  paragraph,
-  redraw,
-  report,
-  tray,
-} from "./parts.js";
+import { area, button, exactTime, explain, iconButton, loading, redraw, report } from "./parts.js";
+import { closeDialogs, menu } from "./dialogs.js";
+import { html, nothing } from "./html.js";
 import { breadcrumbs, fragmentOf, goTo, placeInAddress } from "./place.js";
 import { showLinks } from "./sharing.js";
 import { dismissSuccesses, picker, remindOfUnfinished, uploadButton } from "./uploads.js";
@@ -49,6 +37,9 @@ const SEARCH_DELAY_MS = 350;
 /** The actions on the folder that have buttons of their own on a wide screen. */
 const PROMINENT = ["New folder", "Restore this folder", "Deleted files"];
 
+/** On a phone, the bar has no room for these actions. They take one entry, whose menu has them too. */
+const FOR_WIDE_SELECTION = ["Share", "Rename"];
+
 /** Actions by their keys. @type {Record<string, string>} */
 const SHORTCUTS = { Delete: "Delete", F2: "Rename" };
 
@@ -57,26 +48,29 @@ let place = { folder: "" };
 /** The list has one page, so it is cheap to read it again and again. */
 let isRefreshed = false;
 let isSignedOut = false;
+/** The account is known, and with it the folder to show. */
+let hasPlace = false;
+/** Why the list cannot be shown. */
+let problem = "";
+/** What the last list said about the history of the folder. @type {{unknown: Set<string>, historyStart: string} | undefined} */
+let notes;
+/** The search that the user has typed, until the page has gone there. @type {string | undefined} */
+let typedSearch;
+let searchTimer = 0;
 
-const user = box("user");
-const path = element("nav", { ariaLabel: "Folder", tabIndex: -1 });
-const search = element("input", { type: "search", placeholder: "Search this folder", ariaLabel: "Search this folder" });
-const tools = element("div", { className: "tools", tabIndex: -1 });
-const banner = box("card banner");
-const problem = errorLine();
 const filePicker = picker(() => place.folder, false);
 const folderPicker = picker(() => place.folder, true);
-const main = element("main", { className: "stack" });
-const extras = box("");
-const statusLink = element("a", { href: "status" }, "Network status");
-const footer = element("footer", {}, statusLink, extras);
+const searchBox = () => /** @type {HTMLInputElement} */ (area("search"));
+
+/** @param {string} folder */
+const linkTo = (folder) => fragmentOf({ folder, at: place.at });
 
 const listing = new Listing({
-  linkTo: (folder) => fragmentOf({ folder, at: place.at }),
+  linkTo,
   open: (file, files) => showViewer(file, files, viewerButtons),
-  onSelect: drawTools,
+  draw,
   showMenu: (entry) => menu(escaped(nameOf(entry.id)), actionsFor([entry], place)),
-  health: (entry) => (place.at || place.search ? "" : healthLabel(entry, isRefreshed)),
+  health: (entry) => (place.at || place.search ? nothing : healthLabel(entry, isRefreshed)),
 });
 listing.isGrid = localStorage.getItem("view") === "grid";
 
@@ -92,60 +86,77 @@ function viewerButtons(file, close) {
   return actions.length > 2 ? [...direct, more] : direct;
 }
 
-function drawTools() {
-  const { selection, entries } = listing;
-  tools.classList.toggle("selecting", selection.length > 0);
-  if (selection.length) {
-    const actions = actionsFor(selection, place, selection.length === entries.length);
-    const usual = actions.filter(([label]) => label !== "Versions and health");
-    const clear = iconButton("close", "Clear the selection", () => listing.select([]));
-    const number = element("span", { role: "status" }, `${count(selection.length)} selected`);
-    redraw(tools, clear, number, ...usual.map(([label, action]) => button(label, action)));
+function draw() {
+  if (isSignedOut) return;
+  const failure = html`<p class="error" role="alert">${problem}</p>`;
+  if (!hasPlace) {
+    redraw(problem ? failure : loading(), area("content"));
     return;
   }
+  const content = html`<div class="row">
+      ${breadcrumbs(home(), place.folder, linkTo)}
+      <input id="search" type="search" placeholder="Search this folder" aria-label="Search this folder" @input=${search} />
+    </div>
+    <div class="tools ${listing.selected.size ? "selecting" : ""}" tabindex="-1">
+      ${listing.selected.size ? selectionTools() : folderTools()}
+    </div>
+    ${place.at ? html`<div class="card banner">${banner(place.at)}</div>` : nothing}
+    ${problem ? failure : listing.view()} ${filePicker} ${folderPicker}`;
+  redraw(content, area("content"));
+  redraw(userTools(), area("user"));
+  redraw(footer(), area("footer"));
+}
+
+function selectionTools() {
+  const { selection, entries } = listing;
+  const actions = actionsFor(selection, place, selection.length === entries.length);
+  const usual = actions.filter(([label]) => label !== "Versions and health");
+  return html`${iconButton("close", "Clear the selection", () => listing.select([]))}
+    <span role="status">${count(selection.length)} selected</span>
+    ${usual.map(([label, action]) => button(label, action, FOR_WIDE_SELECTION.includes(label) ? "wide" : ""))}`;
+}
+
+function folderTools() {
   const actions = folderActions(place, () => folderPicker.click());
   const prominent = actions.filter(([label]) => PROMINENT.includes(label));
   const rememberView = () => localStorage.setItem("view", listing.isGrid ? "grid" : "list");
-  redraw(
-    tools,
-    canWrite(place.folder) && !place.at ? uploadButton(filePicker) : "",
-    ...prominent.map(([label, action]) => button(label, action, place.at ? "" : "wide")),
-    button("More…", () => menu(quoted(place.folder), actions)),
-    box("spacer"),
-    viewSwitch(listing, rememberView),
-  );
+  return html`${canWrite(place.folder) && !place.at ? uploadButton(filePicker) : nothing}
+    ${prominent.map(([label, action]) => button(label, action, place.at ? "" : "wide"))}
+    ${button("More…", () => menu(quoted(place.folder), actions))}
+    <div class="spacer"></div>
+    ${viewSwitch(listing, rememberView)}`;
 }
 
-function drawAccount() {
-  const name = account.name ? element("strong", {}, escaped(account.name)) : "";
-  const leave = credentials.token ? button("Sign out", signOut, "plain") : "";
-  redraw(user, quotaMeter(place.folder), name, button("Your links", showLinks, "plain"), leave);
-  const key = credentials.token && account.has_access_keys ? button("S3 key", showAccessKey, "plain") : "";
-  redraw(extras, key);
-  // That page has nothing for a user who is limited to some folders.
-  statusLink.hidden = !canRead("");
+function userTools() {
+  return html`${quotaMeter(place.folder)}
+    ${account.name ? html`<strong>${escaped(account.name)}</strong>` : nothing}
+    ${button("Your links", showLinks, "plain")}
+    ${credentials.token ? button("Sign out", signOut, "plain") : nothing}`;
 }
 
-/** @param {{unknown: Set<string>, historyStart: string}} [notes] */
-function drawBanner(notes) {
-  const { folder, at } = place;
-  if (!at) return banner.replaceChildren();
+function footer() {
+  // The status page has nothing for a user who is limited to some folders.
+  return html`${canRead("") ? html`<a href="status">Network status</a>` : nothing}
+    ${credentials.token && account.has_access_keys ? button("S3 key", showAccessKey, "plain") : nothing}`;
+}
+
+/** @param {string} at */
+function banner(at) {
+  const { folder } = place;
   const back = button("Back to today", () => goTo({ folder }));
   if (notes?.historyStart) {
     // The start moves on while old versions expire.
     const start = Math.min(Date.parse(notes.historyStart) + 5_000, Date.now() + account.clockOffset);
-    const earliest = button("Show the earliest moment", () => goTo({ folder, at: new Date(start).toISOString() }));
-    const text = `The history of this folder only goes back to ${exactTime(Date.parse(notes.historyStart))}.`;
-    listing.emptyText = "Nothing is known about this moment.";
-    listing.draw();
-    return redraw(banner, paragraph(text), earliest, back);
+    return html`<p>The history of this folder only goes back to ${exactTime(Date.parse(notes.historyStart))}.</p>
+      ${button("Show the earliest moment", () => goTo({ folder, at: new Date(start).toISOString() }))} ${back}`;
   }
   const unknown = [...(notes?.unknown ?? [])].map(nameOf);
   const gaps = unknown.length ? ` Not shown, because their history is shorter: ${names(unknown)}.` : "";
-  return redraw(banner, paragraph(`This is the folder as it was on ${exactTime(Date.parse(at))}.${gaps}`), back);
+  return html`<p>This is the folder as it was on ${exactTime(Date.parse(at))}.${gaps}</p>${back}`;
 }
 
 function emptyText() {
+  if (notes?.historyStart) return "Nothing is known about this moment.";
   if (place.search) return `No name in this folder contains “${escaped(place.search)}”.`;
   if (place.at) return "This folder was empty, or did not exist.";
   return canWrite(place.folder)
@@ -155,17 +166,15 @@ function emptyText() {
 
 /** @param {unknown} error */
 function showFailure(error) {
+  problem = explain(error);
   // An old list would still say "healthy".
   listing.reset(place.folder, emptyText());
-  listing.element.hidden = true;
-  problem.textContent = explain(error);
   if (!hasStatus(error, 401) && !(hasStatus(error, 403) && !account.readable.length)) return;
   isSignedOut = true;
-  for (const open of document.querySelectorAll("dialog")) open.close();
-  user.replaceChildren();
-  extras.replaceChildren();
-  main.replaceChildren(signInForm(credentials.token ? explain(error) : ""));
-  main.querySelector("input")?.focus();
+  closeDialogs();
+  redraw(nothing, area("user"));
+  redraw(nothing, area("footer"));
+  showSignIn(credentials.token ? problem : "");
 }
 
 /** Reads the account and the list again. If the address has changed, it goes there. */
@@ -174,17 +183,15 @@ async function refresh() {
   try {
     if (!account.readable.length) await loadAccount();
     const wanted = placeInAddress(home());
-    if (JSON.stringify(wanted) !== JSON.stringify(place) || !path.isConnected) enter(wanted);
+    if (JSON.stringify(wanted) !== JSON.stringify(place) || !hasPlace) enter(wanted);
     const extra = place.at || place.search ? [] : ownSubfolders(place.folder);
-    const [notes] = await Promise.all([listing.load(place, extra), loadAccount()]);
-    if (!notes) return;
-    const wasRefreshed = isRefreshed;
-    isRefreshed = notes.pages === 1 && !place.at && !place.search;
-    if (isRefreshed !== wasRefreshed) listing.draw();
-    listing.element.hidden = false;
-    problem.replaceChildren();
-    drawAccount();
-    drawBanner(notes);
+    const [found] = await Promise.all([listing.load(place, extra), loadAccount()]);
+    if (!found) return;
+    notes = found;
+    isRefreshed = found.pages === 1 && !place.at && !place.search;
+    problem = "";
+    listing.emptyText = emptyText();
+    draw();
     recheckDoubts();
   } catch (error) {
     showFailure(error);
@@ -193,48 +200,49 @@ async function refresh() {
 
 /** @param {import("./place.js").Place} wanted */
 function enter(wanted) {
-  const hasMoved = wanted.folder !== place.folder && path.isConnected;
+  const hasMoved = wanted.folder !== place.folder && hasPlace;
+  if (!hasPlace) remindOfUnfinished();
   place = wanted;
-  if (!path.isConnected) {
-    main.replaceChildren(box("row", path, search), tools, banner, problem, listing.element, filePicker, folderPicker);
-    remindOfUnfinished();
-  }
-  document.title = `${escaped(nameOf(place.folder)) || "All files"} · ZephyrFS`;
-  if (document.activeElement !== search) search.value = place.search ?? "";
-  path.replaceChildren(...breadcrumbs(home(), place.folder, (folder) => fragmentOf({ folder, at: place.at })));
+  hasPlace = true;
   isRefreshed = false;
-  problem.replaceChildren();
-  listing.element.hidden = false;
+  problem = "";
+  notes = undefined;
+  document.title = `${escaped(nameOf(place.folder)) || "All files"} · ZephyrFS`;
   listing.reset(place.folder, emptyText());
-  drawAccount();
-  drawBanner();
+  // The user may be typing on. After any other step, such as Back, the box follows the address.
+  if ((place.search ?? "") !== typedSearch) {
+    clearTimeout(searchTimer);
+    searchBox().value = place.search ?? "";
+  }
+  typedSearch = undefined;
   if (hasMoved) {
-    search.value = place.search ?? "";
     dismissSuccesses();
     scrollTo(0, 0);
-    listing.element.focus({ preventScroll: true });
+    area("listing").focus({ preventScroll: true });
   }
 }
 
-let searchTimer = 0;
-search.oninput = () => {
+function search() {
   clearTimeout(searchTimer);
   searchTimer = setTimeout(() => {
-    const next = fragmentOf({ ...place, search: search.value.trim() });
+    const text = searchBox().value.trim();
+    if (text === (place.search ?? "")) return;
+    typedSearch = text;
+    const next = fragmentOf({ ...place, search: text });
     // One step back leaves the search, however many letters it has.
     if (place.search) location.replace(next);
     else location.assign(next);
   }, SEARCH_DELAY_MS);
-};
+}
 
 addEventListener("keydown", (event) => {
   const isTyping = event.target instanceof HTMLInputElement && event.target.type !== "checkbox";
-  if (isTyping || document.querySelector("dialog[open]") || !path.isConnected) return;
+  if (isTyping || document.querySelector("dialog[open]") || !hasPlace || isSignedOut) return;
   const row = event.target instanceof Element ? event.target.closest("[data-id]") : null;
   const focused = listing.entries.filter(({ id }) => row instanceof HTMLElement && id === row.dataset.id);
   const actions = new Map(actionsFor(listing.selected.size ? listing.selection : focused, place));
   const action = actions.get(SHORTCUTS[event.key] ?? "");
-  if (event.key === "/") search.focus();
+  if (event.key === "/") searchBox().focus();
   else if (event.key === "a" && (event.ctrlKey || event.metaKey) && !listing.isLoading) listing.select(listing.entries);
   else if (event.key === "Escape") listing.select([]);
   else if (action) Promise.resolve().then(action).catch(report);
@@ -252,12 +260,12 @@ watchDragging({
   },
 });
 
-main.append(problem);
-document.body.append(element("header", {}, logo(), element("h1", {}, "ZephyrFS"), user), main, tray, footer);
+draw();
 await findToken();
 addEventListener("hashchange", () => (location.hash.includes("token=") ? location.reload() : refresh()));
 addEventListener("fileschange", refresh);
-const refreshIfCheap = () => !document.hidden && (isRefreshed || problem.textContent) && refresh();
+addEventListener("healthchange", draw);
+const refreshIfCheap = () => !document.hidden && (isRefreshed || problem) && refresh();
 document.addEventListener("visibilitychange", refreshIfCheap);
 await refresh();
 for (;;) {

@@ -1,8 +1,8 @@
-// Elements and dialogs. Texts only ever become text nodes.
+// Small parts of the file manager, and its notices.
 
+import { copyField } from "./controls.js";
 import { count, escaped } from "./format.js";
-
-/** @typedef {Node | string} Child */
+import { html, nothing, render } from "./html.js";
 
 const MAX_LISTED = 5;
 
@@ -25,45 +25,44 @@ const ICONS = {
 
 /** @typedef {keyof typeof ICONS} Icon */
 
-/**
- * @template {keyof HTMLElementTagNameMap} Tag
- * @param {Tag} tag
- * @param {Partial<HTMLElementTagNameMap[Tag]>} properties
- * @param {Child[]} children
- * @returns {HTMLElementTagNameMap[Tag]}
- */
-export function element(tag, properties, ...children) {
-  const created = Object.assign(document.createElement(tag), properties);
-  created.append(...children);
-  return created;
+/** Returns a part of the document. @param {string} id */
+export const area = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+
+/** Returns the element of a template, for the few that must stay the same when the page is drawn again. @param {unknown} template */
+export function elementOf(template) {
+  const fragment = document.createDocumentFragment();
+  render(template, fragment);
+  return /** @type {HTMLElement} */ (fragment.firstElementChild);
 }
 
-/** @param {string} className @param {Child[]} children */
-export const box = (className, ...children) => element("div", { className }, ...children);
-
-/** @param {string} text */
-export const paragraph = (text, className = "") => element("p", { className }, text);
+/** Draws into an element. The focus stays on the control with the same label, or else near it. @param {unknown} content @param {HTMLElement} parent */
+export function redraw(content, parent) {
+  /** @param {Element} control */
+  const labelOf = (control) => control.ariaLabel ?? control.textContent;
+  const focused = parent.contains(document.activeElement) ? document.activeElement : null;
+  const label = focused && labelOf(focused);
+  const region = focused?.closest('[tabindex="-1"]');
+  render(content, parent);
+  if (!region || region === focused) return;
+  const same = [...region.querySelectorAll("a, button, input, select")].filter((one) => labelOf(one) === label);
+  if (focused && same.includes(focused)) return;
+  /** @type {HTMLElement} */ (same[0] ?? region).focus({ preventScroll: true });
+}
 
 /** Lists the first names, and the number of the others. @param {string[]} names */
 export function nameList(names) {
-  const items = names.slice(0, MAX_LISTED).map((name) => element("li", {}, escaped(name)));
-  if (names.length > MAX_LISTED) items.push(element("li", {}, `and ${count(names.length - MAX_LISTED)} more`));
-  return element("ul", {}, ...items);
+  const items = names.slice(0, MAX_LISTED).map(escaped);
+  if (names.length > MAX_LISTED) items.push(`and ${count(names.length - MAX_LISTED)} more`);
+  return html`<ul>${items.map((item) => html`<li>${item}</li>`)}</ul>`;
 }
 
 /** @param {Icon} name */
-export function icon(name) {
-  const picture = document.createElementNS("http://www.w3.org/2000/svg", "svg");
-  const outline = document.createElementNS("http://www.w3.org/2000/svg", "path");
-  outline.setAttribute("d", ICONS[name]);
-  picture.setAttribute("viewBox", "0 0 24 24");
-  picture.setAttribute("class", `icon icon-${name}`);
-  picture.ariaHidden = "true";
-  picture.append(outline);
-  return picture;
-}
+export const icon = (name) =>
+  html`<svg class="icon icon-${name}" viewBox="0 0 24 24" aria-hidden="true"><path d=${ICONS[name]} /></svg>`;
 
-export const logo = () => element("img", { src: "page/icon.svg", alt: "", width: 26, height: 26 });
+/** Stands in for the content of a page. If that takes long, its style reveals the second sentence. */
+export const loading = () => html`<p class="empty nothing" role="status">Loading…
+  <span class="late">The storage network is slow to answer, and may be down.</span></p>`;
 
 /** @param {number} milliseconds */
 export const time = (milliseconds) =>
@@ -76,15 +75,8 @@ export const exactTime = (milliseconds) =>
 /** @param {unknown} error */
 export const explain = (error) => (error instanceof Error ? error.message : String(error));
 
-export const errorLine = () => element("p", { className: "error", role: "alert" });
-
-/** The corner of the page for uploads and notices. */
-export const tray = box("tray");
-const notices = element("div", { role: "status" });
-tray.append(notices);
-
 /** An old "Undo" must not seem to belong to a later action. */
-export const clearNotice = () => notices.replaceChildren();
+export const clearNotice = () => render(nothing, area("notice"));
 
 /**
  * Reports a result until the next one, or until it is closed.
@@ -96,10 +88,11 @@ export function notify(text, { undo, isError } = {}) {
     clearNotice();
     return undo?.();
   };
-  const message = paragraph(text, isError ? "error" : "");
-  notices.replaceChildren(
-    box("card notice-bar", message, undo ? button("Undo", takeBack) : "", iconButton("close", "Dismiss", clearNotice)),
-  );
+  const notice = html`<div class="card notice-bar">
+    <p class=${isError ? "error" : ""}>${text}</p>
+    ${undo ? button("Undo", takeBack) : nothing} ${iconButton("close", "Dismiss", clearNotice)}
+  </div>`;
+  render(notice, area("notice"));
 }
 
 /** Shows an error in the top dialog, or else on the page. @param {unknown} error */
@@ -109,144 +102,54 @@ export function report(error) {
   else notify(explain(error), { isError: true });
 }
 
+/** Returns a listener that ignores further events while its action runs, and reports its failure. @param {(event: Event) => unknown} action */
+export const guarded = (action) => async (/** @type {Event} */ event) => {
+  const control = /** @type {HTMLElement} */ (event.currentTarget);
+  event.preventDefault();
+  if (control.ariaBusy) return;
+  control.ariaBusy = "true";
+  try {
+    await action(event);
+  } catch (error) {
+    report(error);
+  }
+  control.ariaBusy = null;
+};
+
 /**
- * A button that ignores further clicks while its action runs, and reports its failure.
- * @param {Child} label
+ * @param {unknown} content
  * @param {() => unknown} action
+ * @param {string} [className]
+ * @param {{label?: string, isDisabled?: boolean}} [options] the label is for screen readers
  */
-export function button(label, action, className = "") {
-  const created = element("button", { type: "button", className }, label);
-  created.onclick = async () => {
-    if (created.ariaBusy) return;
-    created.ariaBusy = "true";
-    try {
-      await action();
-    } catch (error) {
-      report(error);
-    }
-    created.ariaBusy = null;
-  };
-  return created;
-}
-
-/** @param {Icon} name @param {string} label @param {() => unknown} action */
-export function iconButton(name, label, action) {
-  return Object.assign(button(icon(name), action, "plain"), { ariaLabel: label, title: label });
-}
-
-/** @param {Child[]} children */
-export const buttons = (...children) => box("buttons", ...children);
-
-/** @param {string} label @param {HTMLElement} input */
-export const field = (label, input) => element("label", { className: "field" }, label, input);
-
-/** @param {string} label @param {string} value */
-export function copyable(label, value) {
-  const input = element("input", { value, readOnly: true, ariaLabel: label });
-  input.onfocus = () => input.select();
-  const copy = button("Copy", async () => {
-    input.focus();
-    // Only pages with HTTPS have the newer interface.
-    if (navigator.clipboard) await navigator.clipboard.writeText(value);
-    else document.execCommand("copy");
-    copy.textContent = "Copied";
-  });
-  return box("copyable", input, copy);
-}
-
-/** @param {string} title @param {Child[]} children */
-export function dialog(title, ...children) {
-  const shown = element("dialog", { ariaLabel: title });
-  const close = iconButton("close", "Close", () => shown.close());
-  shown.append(box("stack", box("title", element("h2", {}, title), close), errorLine(), ...children));
-  shown.addEventListener("close", () => shown.remove());
-  document.body.append(shown);
-  shown.showModal();
-  return shown;
-}
-
-/** Resolves to the value with which a dialog is closed. @param {HTMLDialogElement} shown @returns {Promise<string>} */
-export const closed = (shown) =>
-  new Promise((resolve) => shown.addEventListener("close", () => resolve(shown.returnValue)));
-
-/**
- * Asks a question. Resolves to the label of the answer, or to an empty text. The last answer is the default.
- * @param {string} title
- * @param {Child[]} content
- * @param {string[]} labels
- */
-export function choose(title, content, labels) {
-  const answers = labels.map((label) => button(label, () => shown.close(label)));
-  const cancel = button("Cancel", () => shown.close());
-  const shown = dialog(title, ...content, box("buttons answers", cancel, ...answers));
-  const usual = answers.at(-1);
-  usual?.classList.add(labels.at(-1) === "Delete" ? "danger" : "primary");
-  usual?.focus();
-  return closed(shown);
+export function button(content, action, className = "", { label, isDisabled } = {}) {
+  // The second click of a double click would hit whatever has taken this place, such as the button of the next row.
+  const click = (/** @type {MouseEvent} */ event) => event.detail < 2 && guarded(action)(event);
+  return html`<button type="button" class=${className} aria-label=${label ?? nothing} ?disabled=${isDisabled}
+    @click=${click}>${content}</button>`;
 }
 
 /**
- * Shows a form until `check` has returned. Resolves to its result, or to undefined if the form was closed before.
- * @template T
- * @param {string} title
- * @param {Child[]} content
- * @param {string} verb
- * @param {() => T | Promise<T>} check
- * @returns {Promise<T | undefined>}
+ * A button for a harmless step, which people may repeat quickly.
+ * @param {Icon} name
+ * @param {string} label
+ * @param {() => unknown} action
+ * @param {boolean} [isUseless] it stays enabled, or it would lose the focus
  */
-export async function ask(title, content, verb, check) {
-  const submit = element("button", { className: "primary" }, verb);
-  const cancel = button("Cancel", () => shown.close());
-  const form = element("form", { className: "stack" }, ...content, box("buttons answers", cancel, submit));
-  const shown = dialog(title, form);
-  form.querySelector("input")?.focus();
-  /** @type {T | undefined} */
-  let result;
-  form.onsubmit = async (event) => {
-    event.preventDefault();
-    submit.disabled = true;
-    try {
-      result = await check();
-      shown.close();
-    } catch (error) {
-      report(error);
-    }
-    submit.disabled = false;
-  };
-  await closed(shown);
-  return result;
-}
+export const iconButton = (name, label, action, isUseless = false) =>
+  html`<button type="button" class="plain" aria-label=${label} title=${label} aria-disabled=${isUseless}
+    @click=${guarded(() => isUseless || action())}>${icon(name)}</button>`;
 
-/**
- * Shows actions as a list, which closes before the chosen one runs.
- * @param {string} title
- * @param {[string, () => unknown][]} actions
- */
-export function menu(title, actions) {
-  const items = actions.map(([label, action]) =>
-    button(label, () => {
-      shown.close();
-      return action();
-    }),
-  );
-  const shown = dialog(title, box("menu", ...items));
-  shown.className = "small";
-  shown.onclick = (event) => {
-    if (event.target === shown) shown.close();
-  };
-  items[0]?.focus();
-}
+/** @param {string} label @param {unknown} input */
+export const field = (label, input) => html`<label class="field">${label}${input}</label>`;
 
-/** Replaces the content of an element. A control with the same label keeps the focus. @param {HTMLElement} parent @param {Child[]} children */
-export function redraw(parent, ...children) {
-  /** @param {Element} control */
-  const labelOf = (control) => control.ariaLabel ?? control.textContent;
-  const focused = document.activeElement;
-  const label = focused && parent.contains(focused) ? labelOf(focused) : undefined;
-  parent.replaceChildren(...children);
-  if (label === undefined) return;
-  const same = [...parent.querySelectorAll("a, button, input, select")].find((control) => labelOf(control) === label);
-  (same instanceof HTMLElement ? same : parent).focus({ preventScroll: true });
+/** @param {string} label @param {string} value @param {unknown} [more] further buttons */
+export function copyable(label, value, more = nothing) {
+  const select = (/** @type {Event} */ event) => /** @type {HTMLInputElement} */ (event.target).select();
+  return html`<div class="copyable">
+    <input readonly aria-label=${label} .value=${value} @focus=${select} />
+    <button type="button" @click=${guarded(copyField)}>Copy</button>${more}
+  </div>`;
 }
 
 /** Asks the page to list its folder again. */

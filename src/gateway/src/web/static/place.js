@@ -2,7 +2,7 @@
 
 import { escaped } from "./format.js";
 import { childOf, nameOf } from "./names.js";
-import { element } from "./parts.js";
+import { html, nothing } from "./html.js";
 
 /** @typedef {{folder: string, at?: string, search?: string}} Place */
 
@@ -38,10 +38,9 @@ export function breadcrumbs(top, folder, linkTo) {
     step = childOf(step, folder);
     steps.push(step);
   }
-  return steps.map((step) => {
-    const link = element("a", { href: linkTo(step), draggable: false }, step ? escaped(nameOf(step)) : "All files");
-    link.dataset.folder = step;
-    if (step === folder) link.ariaCurrent = "page";
-    return link;
-  });
+  const links = steps.map(
+    (step) => html`<a href=${linkTo(step)} draggable="false" data-folder=${step} aria-current=${step === folder ? "page" : nothing}
+      >${step ? escaped(nameOf(step)) : "All files"}</a>`,
+  );
+  return html`<nav aria-label="Folder" tabindex="-1">${links}</nav>`;
 }

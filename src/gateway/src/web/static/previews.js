@@ -1,9 +1,10 @@
 // Shows the content of a file. No preview runs scripts: pictures and players cannot, and markup is shown as text.
 
-import { contentAddress, send } from "./api.js";
+import { checkReadable, contentAddress, send } from "./api.js";
 import { escaped, size } from "./format.js";
 import { isFolder, nameOf } from "./names.js";
-import { box, element, icon, paragraph } from "./parts.js";
+import { explain, icon } from "./parts.js";
+import { html, nothing } from "./html.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
 
@@ -27,7 +28,7 @@ export function kindOf({ id, type = "", target }) {
 }
 
 /** @param {string} text */
-const placeholder = (text) => box("no-preview", icon("file"), paragraph(text, "empty"));
+const placeholder = (text) => html`<div class="no-preview">${icon("file")}<p class="empty">${text}</p></div>`;
 
 /**
  * Decodes by the byte-order mark, by the stated character set, as UTF-8, or else as old Western text.
@@ -55,12 +56,12 @@ async function textOf(entry) {
   const isCut = entry.size > MAX_TEXT;
   const text = decode(new Uint8Array(await start.arrayBuffer()), entry.type ?? "", isCut);
   if (text.includes("\0")) return placeholder("This file is not text. Download it to open it.");
-  const note = isCut ? paragraph(`Only the first ${size(MAX_TEXT)} are shown.`, "note") : "";
-  return box("text", element("pre", { tabIndex: 0 }, text), note);
+  const note = isCut ? html`<p class="note">Only the first ${size(MAX_TEXT)} are shown.</p>` : nothing;
+  return html`<div class="text"><pre tabindex="0">${text}</pre>${note}</div>`;
 }
 
-/** @param {Entry} entry */
-export async function preview(entry) {
+/** @param {Entry} entry @param {(src: string) => unknown} onError is called if a picture or a player fails */
+async function contentOf(entry, onError) {
   const kind = kindOf(entry);
   const name = escaped(nameOf(entry.id));
   if (entry.target !== undefined) return placeholder(`This is a symbolic link to ${escaped(entry.target)}.`);
@@ -71,9 +72,19 @@ export async function preview(entry) {
     return placeholder("There is no preview for this file. Download it to open it.");
   }
   const src = await contentAddress(entry);
-  if (kind === "pdf") return element("iframe", { src, title: name });
-  const shown =
-    kind === "image" ? element("img", { src, alt: name }) : element(kind, { src, controls: true, preload: "metadata" });
-  shown.onerror = () => shown.replaceWith(placeholder("Your browser cannot show this file. Try to download it."));
-  return shown;
+  const fail = () => onError(src);
+  if (kind === "image") return html`<img src=${src} alt=${name} @error=${fail} />`;
+  if (kind === "audio") return html`<audio src=${src} controls preload="metadata" @error=${fail}></audio>`;
+  if (kind === "video") return html`<video src=${src} controls preload="metadata" @error=${fail}></video>`;
+  return html`<iframe src=${src} title=${name}></iframe>`;
+}
+
+/** Passes each state of a preview to `draw`. @param {Entry} entry @param {(content: unknown) => void} draw */
+export function showPreview(entry, draw) {
+  /** @param {unknown} error */
+  const showCause = (error) => draw(html`<p class="error">${explain(error)}</p>`);
+  const blameBrowser = () => draw(placeholder("Your browser cannot show this file. Try to download it."));
+  draw(html`<p class="empty">Loading…</p>`);
+  // An element does not say why it has failed.
+  contentOf(entry, (src) => checkReadable(src).then(blameBrowser, showCause)).then(draw, showCause);
 }

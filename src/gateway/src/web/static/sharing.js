@@ -4,7 +4,9 @@ import { canWrite, quotaOf } from "./account.js";
 import { absolute, call, post, read } from "./api.js";
 import { escaped, size } from "./format.js";
 import { isFolder, quoted } from "./names.js";
-import { box, button, copyable, dialog, element, field, paragraph, redraw, report, time } from "./parts.js";
+import { button, copyable, field, guarded, report, time } from "./parts.js";
+import { Dialog } from "./dialogs.js";
+import { html, nothing } from "./html.js";
 
 /**
  * @typedef {object} Link
@@ -34,83 +36,77 @@ function linkRow(link, isNamed, reload) {
     await call("DELETE", `api/links/${link.link_id}`);
     await reload();
   });
-  const name = isNamed ? paragraph(escaped(link.id)) : "";
-  const address = copyable("Link", absolute(link.page ?? link.path));
-  address.append(link.link_id ? withdraw : "");
-  return element("li", {}, box("", name, element("small", {}, facts.join(" · ")), address));
+  return html`<li><div>
+    ${isNamed ? html`<p>${escaped(link.id)}</p>` : nothing}
+    <small>${facts.join(" · ")}</small>
+    ${copyable("Link", absolute(link.page ?? link.path), link.link_id ? withdraw : nothing)}
+  </div></li>`;
 }
 
-/** A list of the user's links: all, or those for one id. @param {string} [only] @param {() => void} [onWithdrawal] */
-function linkList(only, onWithdrawal) {
-  const list = element("ul", { className: "items", tabIndex: -1 });
-  /** @param {Link} [newest] */
-  const reload = async (newest) => {
-    /** @type {{items: Link[]}} */
-    const { items } = await read("links");
-    const others = items.filter(({ id, link_id }) => (only ?? id) === id && link_id !== newest?.link_id);
-    const rows = [...(newest ? [newest] : []), ...others].map((link) =>
-      linkRow(link, !only, () => reload().then(onWithdrawal)),
-    );
-    const none = only ? "" : element("li", { className: "empty" }, "You have no links. To make one, choose “Share”.");
-    redraw(list, ...(rows.length ? rows : [none]));
+/** @returns {Promise<Link[]>} */
+const ownLinks = async () => (await read("links")).items;
+
+export async function showLinks() {
+  const shown = new Dialog("Your links", nothing);
+  const reload = async () => {
+    const rows = (await ownLinks()).map((link) => linkRow(link, true, reload));
+    const none = html`<li class="empty">You have no links. To make one, choose “Share”.</li>`;
+    shown.draw(html`<ul class="items" tabindex="-1">${rows.length ? rows : none}</ul>`);
   };
-  reload().catch(report);
-  return { list, reload };
+  await reload();
 }
-
-export const showLinks = () => dialog("Your links", linkList().list);
 
 /** @param {string} id */
 export function share(id) {
-  const purpose = element("select", {}, new Option("View and download", "GET"), new Option("Only add files", "DROP"));
-  const lifetime = element(
-    "select",
-    {},
-    new Option("1 hour", "1h"),
-    new Option("1 day", "1d"),
-    new Option("7 days", "7d", true, true),
-  );
   const policy = quotaOf(id);
   const free = policy ? Math.max(1, Math.floor((policy.quota - policy.used) / MIB)) : Infinity;
-  const limit = element("input", { type: "number", min: "1", max: "1000000000", required: true });
-  limit.valueAsNumber = Math.min(1024, free);
-  const limitField = field("In all, up to (MiB)", limit);
-  const note = paragraph("", "note");
-  purpose.onchange = () => {
-    limitField.hidden = purpose.value !== "DROP";
-    limit.disabled = limitField.hidden;
-    note.textContent = limitField.hidden
-      ? "Anyone who has the link can open it, also after changes. It ends if you delete, move or rename this."
-      : "Anyone who has the link can add files, but cannot see or replace any. They count against your space.";
+  const wanted = { method: "GET", lifetime: "7d", limit: String(Math.min(1024, free)) };
+  /** @type {Link[]} */
+  let links = [];
+  /** After a double click, the user would withdraw one link and overlook its twin. */
+  let isCreated = false;
+
+  /** @param {Link} [newest] */
+  const reload = async (newest) => {
+    const others = (await ownLinks()).filter((link) => link.id === id && link.link_id !== newest?.link_id);
+    links = newest ? [newest, ...others] : others;
+    isCreated = Boolean(newest);
+    shown.draw(content());
   };
-  purpose.onchange(new Event("change"));
-  const submit = element("button", { className: "primary" }, "Create link");
-  const allowAnother = () => {
-    submit.disabled = false;
-  };
-  const { list, reload } = linkList(id, allowAnother);
-  const form = element(
-    "form",
-    { className: "fields" },
-    isFolder(id) && canWrite(id) ? field("People can", purpose) : "",
-    field("Valid for", lifetime),
-    limitField,
-    submit,
-  );
   const create = async () => {
-    const max_size = limitField.hidden ? 0 : limit.valueAsNumber * MIB;
-    await reload(await post("links", { id, method: purpose.value, expires_in: lifetime.value, max_size }));
-    list.querySelector("input")?.focus();
+    const max_size = wanted.method === "DROP" ? Number(wanted.limit) * MIB : 0;
+    await reload(await post("links", { id, method: wanted.method, expires_in: wanted.lifetime, max_size }));
+    shown.focus(".items input");
   };
-  form.onsubmit = (event) => {
-    event.preventDefault();
-    // After a double click, the user would withdraw one link and overlook its twin.
-    submit.disabled = true;
-    create().catch((error) => {
-      allowAnother();
-      report(error);
-    });
+  /** @param {Event} event */
+  const edit = (event) => {
+    const { name, value } = /** @type {HTMLInputElement} */ (event.target);
+    Object.assign(wanted, { [name]: value });
+    isCreated = false;
+    shown.draw(content());
   };
-  form.oninput = allowAnother;
-  dialog(`Share ${quoted(id)}`, form, note, list);
+
+  const purpose = html`<select name="method">
+    <option value="GET">View and download</option><option value="DROP">Only add files</option>
+  </select>`;
+  const lifetime = html`<select name="lifetime">
+    <option value="1h">1 hour</option><option value="1d">1 day</option><option value="7d" selected>7 days</option>
+  </select>`;
+  const content = () => {
+    const isDrop = wanted.method === "DROP";
+    const limit = html`<input name="limit" type="number" min="1" max="1000000000" required value=${wanted.limit} />`;
+    const note = isDrop
+      ? "Anyone who has the link can add files, but cannot see or replace any. They count against your space."
+      : "Anyone who has the link can open it, also after changes. It ends if you delete, move or rename this.";
+    return html`<form class="fields" @input=${edit} @change=${edit} @submit=${guarded(create)}>
+        ${isFolder(id) && canWrite(id) ? field("People can", purpose) : nothing}
+        ${field("Valid for", lifetime)}
+        ${isDrop ? field("In all, up to (MiB)", limit) : nothing}
+        <button class="primary" ?disabled=${isCreated}>Create link</button>
+      </form>
+      <p class="note">${note}</p>
+      <ul class="items" tabindex="-1">${links.map((link) => linkRow(link, false, reload))}</ul>`;
+  };
+  const shown = new Dialog(`Share ${quoted(id)}`, content());
+  reload().catch(report);
 }

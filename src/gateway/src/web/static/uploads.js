@@ -5,19 +5,8 @@ import { whileLooking } from "./batches.js";
 import { askAboutClashes, entriesAround } from "./clashes.js";
 import { count, counted, escaped, size } from "./format.js";
 import { isFolder, nameOf, quoted, Taken } from "./names.js";
-import {
-  box,
-  button,
-  changed,
-  clearNotice,
-  element,
-  explain,
-  icon,
-  iconButton,
-  paragraph,
-  report,
-  tray,
-} from "./parts.js";
+import { area, button, changed, clearNotice, elementOf, explain, icon, iconButton, report } from "./parts.js";
+import { html, nothing, render } from "./html.js";
 import { discard, persist, sendFile, unfinished } from "./transfer.js";
 
 /** @typedef {{path: string, file: File}} Chosen a file, or a folder, whose path ends with a slash */
@@ -29,13 +18,23 @@ const MAX_LISTED_FAILURES = 5;
 /** The rate is that of this last stretch of time. */
 const RATE_WINDOW_MS = 10_000;
 
-const reminders = box("");
-tray.prepend(reminders);
+/** The batches that run, or whose result is shown. The newest is first. @type {Batch[]} */
+let batches = [];
+/** @type {unknown} */
+let reminder = nothing;
 
-let running = 0;
+const isRunning = () => batches.some((batch) => !batch.isOver);
+const draw = () => render([batches.map((batch) => batch.view()), isRunning() ? nothing : reminder], area("uploads"));
+
 addEventListener("beforeunload", (event) => {
-  if (running) event.preventDefault();
+  if (isRunning()) event.preventDefault();
 });
+
+/** @param {(batch: Batch) => boolean} isDismissed */
+function dismiss(isDismissed) {
+  batches = batches.filter((batch) => !isDismissed(batch));
+  draw();
+}
 
 /** @param {number} seconds */
 function remaining(seconds) {
@@ -44,59 +43,89 @@ function remaining(seconds) {
   return minutes < 90 ? `${minutes} min left` : `${Math.floor(minutes / 60)} h ${minutes % 60} min left`;
 }
 
-/** The card that shows one batch of uploads. */
-class Progress {
+/** Uploads that were begun together. They share a card. */
+class Batch {
   stop = new AbortController();
+  isOver = false;
   /** The files in transit, with their stored bytes and the reason why they wait. @type {Map<Upload, {stored: number, reason: string}>} */
   active = new Map();
+  /** @type {string[]} */
+  failures = [];
   doneFiles = 0;
   doneBytes = 0;
   sentBytes = 0;
   /** Times and values of `sentBytes`. @type {[number, number][]} */
   #samples = [];
-  #name = paragraph("", "subject");
-  #facts = element("small", {});
-  #bar = element("progress", { ariaLabel: "Upload" });
 
-  /** @param {Upload[]} files */
-  constructor(files) {
+  /** @param {Upload[]} uploads @param {number} unchanged files that need no upload */
+  constructor(uploads, unchanged) {
+    const files = uploads.filter(({ id }) => !isFolder(id));
+    this.left = new Set(uploads);
+    this.unchanged = unchanged;
     this.totalFiles = files.length;
     this.totalBytes = files.reduce((sum, { file }) => sum + file.size, 0);
-    const cancel = button("Cancel", () => this.stop.abort());
-    this.card = element("section", { className: "card stack upload", ariaLabel: "Uploads" });
-    this.card.append(box("title", this.#name, cancel), this.#bar, this.#facts);
   }
 
-  draw() {
-    const states = [...this.active.values()];
-    const stored = states.reduce((sum, state) => sum + state.stored, this.doneBytes);
-    const [current] = this.active.keys();
-    if (current) this.#name.textContent = `Uploading ${escaped(nameOf(current.id))}`;
-    Object.assign(this.#bar, { max: this.totalBytes || 1, value: stored });
+  view() {
+    return html`<section class="card stack upload" aria-label="Uploads">${this.isOver ? this.#result() : this.#progress()}</section>`;
+  }
 
+  /** Returns the bytes per second. */
+  #rate() {
     const time = performance.now();
     this.#samples = [...this.#samples.filter(([at]) => time - at < RATE_WINDOW_MS), [time, this.sentBytes]];
     const [since = time, sentThen = 0] = this.#samples[0] ?? [];
-    const rate = ((this.sentBytes - sentThen) * 1000) / (time - since);
+    return ((this.sentBytes - sentThen) * 1000) / (time - since);
+  }
+
+  #progress() {
+    const states = [...this.active.values()];
+    const stored = states.reduce((sum, state) => sum + state.stored, this.doneBytes);
+    const [current] = this.active.keys();
+    const rate = this.#rate();
     const facts = [`${size(stored)} of ${size(this.totalBytes)}`];
     if (this.totalFiles > 1) facts.unshift(`${count(this.doneFiles)} of ${count(this.totalFiles)} files`);
     if (rate > 0) facts.push(`${size(Math.round(rate))}/s`, remaining((this.totalBytes - stored) / rate));
     const reason = states.find((state) => state.reason)?.reason;
-    this.#facts.textContent = reason ? `${reason} The upload continues by itself.` : facts.join(" · ");
+    return html`<div class="title">
+        <p class="subject">Uploading ${escaped(nameOf(current?.id ?? ""))}</p>${button("Cancel", () => this.stop.abort())}
+      </div>
+      <progress aria-label="Upload" max=${this.totalBytes || 1} value=${stored}></progress>
+      <small>${reason ? `${reason} The upload continues by itself.` : facts.join(" · ")}</small>`;
+  }
+
+  #result() {
+    const { doneFiles, totalFiles, doneBytes, unchanged } = this;
+    const share = doneFiles < totalFiles ? `${count(doneFiles)} of ` : "";
+    const sentences = [
+      this.stop.signal.aborted ? "Cancelled." : "",
+      totalFiles || !unchanged ? `Uploaded ${share}${counted(totalFiles, "file")} (${size(doneBytes)}).` : "",
+      unchanged ? `${counted(unchanged, "file was", "files were")} already there.` : "",
+    ];
+    const close = () => dismiss((batch) => batch === this);
+    const retry = () => {
+      close();
+      return sendAll([...this.left]);
+    };
+    return html`<div class="title">
+        <p role="status">${sentences.join(" ").trim()}</p>${iconButton("close", "Dismiss", close)}
+      </div>
+      ${this.failures.slice(0, MAX_LISTED_FAILURES).map((failure) => html`<p class="error">${failure}</p>`)}
+      ${this.left.size ? html`<div class="buttons">${button("Retry the rest", retry)}</div>` : nothing}`;
   }
 }
 
-/** @param {Upload} upload @param {Progress} progress */
-async function sendOne(upload, progress) {
+/** @param {Upload} upload @param {Batch} batch */
+async function sendOne(upload, batch) {
   const state = { stored: 0, reason: "" };
-  progress.active.set(upload, state);
+  batch.active.set(upload, state);
   /** @type {import("./transfer.js").Transfer} */
   const transfer = {
     ...upload,
-    signal: progress.stop.signal,
+    signal: batch.stop.signal,
     advance: (stored, sent) => {
       state.stored = stored;
-      progress.sentBytes += sent;
+      batch.sentBytes += sent;
     },
     wait: (reason) => {
       state.reason = reason;
@@ -105,64 +134,39 @@ async function sendOne(upload, progress) {
   try {
     if (isFolder(upload.id)) return await persist(transfer, () => call("PUT", fileAddress(upload.id)));
     await sendFile(transfer);
-    progress.doneFiles += 1;
-    progress.doneBytes += upload.file.size;
+    batch.doneFiles += 1;
+    batch.doneBytes += upload.file.size;
     return undefined;
   } finally {
-    progress.active.delete(upload);
+    batch.active.delete(upload);
   }
 }
 
 /** @param {Upload[]} uploads @param {number} unchanged files that need no upload @returns {Promise<void>} */
 async function sendAll(uploads, unchanged = 0) {
-  const progress = new Progress(uploads.filter(({ id }) => !isFolder(id)));
-  const { card, stop } = progress;
-  tray.prepend(card);
-  reminders.replaceChildren();
+  const batch = new Batch(uploads, unchanged);
+  const { signal } = batch.stop;
+  batches.unshift(batch);
+  reminder = nothing;
   clearNotice();
-  const timer = setInterval(() => progress.draw(), 250);
-  const left = new Set(uploads);
-  /** @type {string[]} */
-  const failures = [];
-  running += 1;
+  draw();
+  const timer = setInterval(draw, 250);
   await forEachInParallel(uploads, PARALLEL_FILES, async (upload) => {
-    if (stop.signal.aborted) return;
+    if (signal.aborted) return;
     try {
-      await sendOne(upload, progress);
-      left.delete(upload);
+      await sendOne(upload, batch);
+      batch.left.delete(upload);
     } catch (error) {
-      if (!stop.signal.aborted) failures.push(`${quoted(upload.id)}: ${explain(error)}`);
+      if (!signal.aborted) batch.failures.push(`${quoted(upload.id)}: ${explain(error)}`);
     }
   });
-  running -= 1;
   clearInterval(timer);
-  changed();
-
-  const { doneFiles, totalFiles, doneBytes } = progress;
-  const share = doneFiles < totalFiles ? `${count(doneFiles)} of ` : "";
-  const sentences = [
-    stop.signal.aborted ? "Cancelled." : "",
-    totalFiles || !unchanged ? `Uploaded ${share}${counted(totalFiles, "file")} (${size(doneBytes)}).` : "",
-    unchanged ? `${counted(unchanged, "file was", "files were")} already there.` : "",
-  ];
-  const result = element("p", { role: "status" }, sentences.join(" ").trim());
-  const retry = button("Retry the rest", () => {
-    card.remove();
-    return sendAll([...left]);
-  });
   // Only the last success is worth keeping.
   dismissSuccesses();
-  card.classList.toggle("succeeded", left.size === 0);
-  card.replaceChildren(
-    box(
-      "title",
-      result,
-      iconButton("close", "Dismiss", () => card.remove()),
-    ),
-    ...failures.slice(0, MAX_LISTED_FAILURES).map((failure) => paragraph(failure, "error")),
-    left.size ? box("buttons", retry) : "",
-  );
-  if (!running) remindOfUnfinished();
+  batch.isOver = true;
+  draw();
+  changed();
+  remindOfUnfinished();
 }
 
 /** Uploads into a folder, after the user has decided about names that are taken. @param {Chosen[]} chosen @param {string} folder */
@@ -203,22 +207,22 @@ export async function upload(chosen, folder) {
 
 /** Removes the cards of uploads that need no more attention. */
 export function dismissSuccesses() {
-  for (const card of tray.querySelectorAll(".succeeded")) card.remove();
+  dismiss((batch) => batch.isOver && batch.left.size === 0);
 }
 
 /** Names the uploads that an earlier visit has left. */
 export function remindOfUnfinished() {
   const left = unfinished();
   const [first] = left;
-  if (!first) return reminders.replaceChildren();
   const others = left.length > 1 ? ` and ${counted(left.length - 1, "other file")}` : "";
-  const text = `The upload of ${quoted(first[1].id)}${others} is unfinished. To continue it, upload the same ${left.length > 1 ? "files" : "file"} to the same place.`;
+  const text = `The upload of ${quoted(first?.[1].id ?? "")}${others} is unfinished. To continue it, upload the same ${left.length > 1 ? "files" : "file"} to the same place.`;
   const giveUp = button("Discard", async () => {
     for (const [key] of left) await discard(key);
     remindOfUnfinished();
     changed();
   });
-  return reminders.replaceChildren(box("card notice-bar", paragraph(text), giveUp));
+  reminder = first ? html`<div class="card notice-bar"><p>${text}</p>${giveUp}</div>` : nothing;
+  draw();
 }
 
 /** @param {FileSystemEntry} entry @param {string} parent @param {Chosen[]} found */
@@ -261,18 +265,15 @@ export async function uploadDropped(dropped, folder) {
  * @param {boolean} webkitdirectory
  */
 export function picker(target, webkitdirectory) {
-  const input = element("input", { type: "file", multiple: true, hidden: true, webkitdirectory });
-  input.onchange = () => {
+  /** @param {Event} event */
+  const send = (event) => {
+    const input = /** @type {HTMLInputElement} */ (event.target);
     const chosen = [...(input.files ?? [])].map((file) => ({ path: file.webkitRelativePath || file.name, file }));
     input.value = "";
     upload(chosen, target()).catch(report);
   };
-  return input;
+  return elementOf(html`<input type="file" multiple hidden ?webkitdirectory=${webkitdirectory} @change=${send} />`);
 }
 
-/** @param {HTMLInputElement} input */
-export function uploadButton(input) {
-  const control = button(icon("upload"), () => input.click(), "primary with-icon");
-  control.append("Upload files");
-  return control;
-}
+/** @param {HTMLElement} input */
+export const uploadButton = (input) => button([icon("upload"), "Upload files"], () => input.click(), "primary with-icon");

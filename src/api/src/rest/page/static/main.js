@@ -2,7 +2,7 @@
 
 import * as changes from "./changes.js";
 import { close, details, open, reload } from "./details.js";
-import { render } from "./lit-html-3.3.3/lit-html.js";
+import { render } from "./html.js";
 import * as polling from "./polling.js";
 import { onDraw, update } from "./state.js";
 import { panel } from "./views/details.js";

@@ -3,7 +3,7 @@
 import { commandLine } from "../actions.js";
 import { ApiError, change } from "../api.js";
 import { escaped } from "../format.js";
-import { html, nothing, render } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing, render } from "../html.js";
 import { refresh } from "../polling.js";
 import { readOnlyReason, update } from "../state.js";
 

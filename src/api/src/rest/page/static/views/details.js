@@ -4,11 +4,12 @@ import { activate, cancelDrain, decommission, drain, maintenance } from "../acti
 import { close, details, readMore } from "../details.js";
 import { count, counted, duration, escaped, moment, size } from "../format.js";
 import { HEALTH } from "../health.js";
-import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing } from "../html.js";
 import { state } from "../state.js";
 import { eventRow } from "./events.js";
 import { nodeState } from "./nodes.js";
-import { actionButton, badge, detailsLink, facts, readOnlyNote, withCode } from "./parts.js";
+import { badge } from "../controls.js";
+import { actionButton, detailsLink, facts, readOnlyNote, withCode } from "./parts.js";
 import { people } from "./people.js";
 import { policies } from "./policies.js";
 import { drainProgress } from "./repair.js";

@@ -1,9 +1,10 @@
 // Changes as they happen.
 
 import { escaped, size } from "../format.js";
-import { html } from "../lit-html-3.3.3/lit-html.js";
+import { html } from "../html.js";
 import { state, update } from "../state.js";
-import { badge, detailsLink } from "./parts.js";
+import { badge } from "../controls.js";
+import { detailsLink } from "./parts.js";
 
 /** @typedef {import("../types.d.ts").WatchEvent} Change */
 

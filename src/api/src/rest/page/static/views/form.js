@@ -1,8 +1,9 @@
 // A dialog with several fields. Sending it leads to a question or to a result.
 
 import { ApiError } from "../api.js";
+import { copyField } from "../controls.js";
 import { escaped } from "../format.js";
-import { html, nothing, render } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing, render } from "../html.js";
 import { readOnlyReason, update } from "../state.js";
 
 /**
@@ -102,17 +103,8 @@ export function formButton(text, first, subject = "") {
  * @param {string} text
  */
 export function secret(label, text) {
-  /** @param {Event} event */
-  const copy = async ({ target }) => {
-    const button = /** @type {HTMLButtonElement} */ (target);
-    button.form?.querySelector("textarea")?.select();
-    // Only pages with HTTPS have the newer interface.
-    if (navigator.clipboard) await navigator.clipboard.writeText(text);
-    else document.execCommand("copy");
-    button.textContent = "Copied";
-  };
   return html`<label>${label}<textarea class="id" rows="4" readonly .value=${text}></textarea></label>
-    <div><button type="button" class="primary" @click=${copy}>Copy</button></div>`;
+    <div><button type="button" class="primary" @click=${copyField}>Copy</button></div>`;
 }
 
 /** Returns the bytes of a size such as `10 GiB`; 0 for an empty text. @param {string} text */

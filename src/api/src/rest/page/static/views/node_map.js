@@ -2,7 +2,7 @@
 // a thousand nodes take a few elements.
 
 import { escaped, percent } from "../format.js";
-import { html, nothing, svg } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing, svg } from "../html.js";
 
 /** @typedef {import("../types.d.ts").NodeRecord} NodeRecord */
 

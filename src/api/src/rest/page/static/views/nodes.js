@@ -1,10 +1,11 @@
 // Storage nodes by zone and rack, and as a list.
 
 import { count, counted, duration, EMPTY, escaped, instant, percent, size } from "../format.js";
-import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing } from "../html.js";
 import { MIN_ROWS, serverNow, state, update } from "../state.js";
 import { layout, nodeMap } from "./node_map.js";
-import { badge, bar, detailsLink, failure } from "./parts.js";
+import { badge } from "../controls.js";
+import { bar, detailsLink, failure } from "./parts.js";
 
 /** @typedef {import("../types.d.ts").NodeRecord} NodeRecord */
 

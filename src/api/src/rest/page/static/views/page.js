@@ -2,12 +2,13 @@
 
 import { token } from "../api.js";
 import { ago, counted } from "../format.js";
-import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing } from "../html.js";
 import { problems } from "../problems.js";
 import { OLD, serverNow, state, update } from "../state.js";
 import { events } from "./events.js";
 import { nodes } from "./nodes.js";
-import { badge, readOnlyNote, withCode } from "./parts.js";
+import { badge } from "../controls.js";
+import { readOnlyNote, withCode } from "./parts.js";
 import { deletions, drains, repair } from "./repair.js";
 import { replicas } from "./replicas.js";
 import { signOut } from "./sign_in.js";

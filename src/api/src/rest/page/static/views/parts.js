@@ -1,37 +1,10 @@
 // Small parts that several views use.
 
+import { badge } from "../controls.js";
 import { escaped } from "../format.js";
-import { html, nothing, svg } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing, svg } from "../html.js";
 import { readOnlyReason } from "../state.js";
 import { ask } from "./confirmation.js";
-
-/** Symbol and colour of each state. No information depends on colour alone. @type {Record<string, [string, string]>} */
-const STATES = {
-  healthy: ["●", "good"],
-  degraded: ["▲", "warning"],
-  unconfirmed: ["◆", "notice"],
-  unavailable: ["■", "critical"],
-  lost: ["✕", "critical"],
-  active: ["●", "good"],
-  inactive: ["✕", "warning"],
-  draining: ["↗", "notice"],
-  maintenance: ["‖", "notice"],
-  unregistered: ["○", "muted"],
-  critical: ["✕", "critical"],
-  warning: ["▲", "warning"],
-  notice: ["◆", "notice"],
-  good: ["●", "good"],
-};
-
-/**
- * A state with its symbol.
- * @param {string} state
- * @param {string} [text]
- */
-export function badge(state, text = state) {
-  const [symbol, tone] = STATES[state] ?? ["○", "muted"];
-  return html`<span class="badge ${tone}"><span aria-hidden="true">${symbol}</span>&nbsp;${escaped(text)}</span>`;
-}
 
 /**
  * Shows the parts between backticks as code.

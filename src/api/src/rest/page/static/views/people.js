@@ -3,7 +3,7 @@
 import { revoke } from "../actions.js";
 import { change, read } from "../api.js";
 import { counted, duration, escaped, moment, names, size } from "../format.js";
-import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing } from "../html.js";
 import { itemsOf } from "../paging.js";
 import { state } from "../state.js";
 import { formButton, InvalidInput, parseFolder, parseSize, secret } from "./form.js";

@@ -2,7 +2,7 @@
 
 import { change } from "../api.js";
 import { counted, escaped, moment, size } from "../format.js";
-import { html } from "../lit-html-3.3.3/lit-html.js";
+import { html } from "../html.js";
 import { formButton, InvalidInput, parseFolder, parseSize } from "./form.js";
 
 /**

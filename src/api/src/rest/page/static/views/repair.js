@@ -3,9 +3,10 @@
 import { approveDeletions, keepChunks, releaseRepair } from "../actions.js";
 import { count, counted, duration, escaped, moment, names, percent, size } from "../format.js";
 import { affectedFiles, unknownReason } from "../health.js";
-import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing } from "../html.js";
 import { state } from "../state.js";
-import { actionButton, badge, bar, detailsLink, failure } from "./parts.js";
+import { badge } from "../controls.js";
+import { actionButton, bar, detailsLink, failure } from "./parts.js";
 
 /** Explanation of each class of work (src/core/src/row). @type {Record<string, string>} */
 const CLASSES = {

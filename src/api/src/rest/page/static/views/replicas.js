@@ -2,9 +2,10 @@
 
 import { applySettings, removeMember, resize, transferLeader } from "../actions.js";
 import { count, counted, EMPTY, escaped } from "../format.js";
-import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing } from "../html.js";
 import { readOnlyReason, state } from "../state.js";
-import { actionButton, badge, failure } from "./parts.js";
+import { badge } from "../controls.js";
+import { actionButton, failure } from "./parts.js";
 
 /** @typedef {import("../types.d.ts").ClusterMember} Member */
 

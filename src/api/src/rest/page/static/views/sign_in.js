@@ -1,7 +1,7 @@
 // The dialog that asks for a token.
 
 import { token } from "../api.js";
-import { html, nothing, render } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing, render } from "../html.js";
 import { state, update } from "../state.js";
 
 const dialog = /** @type {HTMLDialogElement} */ (document.getElementById("sign-in"));

@@ -2,9 +2,10 @@
 
 import { ago, count, counted, duration, escaped, size } from "../format.js";
 import { affectedFiles, HEALTH, problemCount, unknownReason } from "../health.js";
-import { html, nothing } from "../lit-html-3.3.3/lit-html.js";
+import { html, nothing } from "../html.js";
 import { serverNow, state } from "../state.js";
-import { badge, withCode } from "./parts.js";
+import { badge } from "../controls.js";
+import { withCode } from "./parts.js";
 
 /** @typedef {[value: unknown, note?: string]} Figure */
 /** @typedef {import("../types.d.ts").DataSummary} Summary */

@@ -1,4 +1,4 @@
-// The parts of lit-html that the page uses. Only the type check in scripts/lint-scripts reads this file.
+// The parts of lit-html that the pages use. Only the type check in scripts/lint-scripts reads this file.
 export interface TemplateResult {
   readonly strings: TemplateStringsArray;
   readonly values: unknown[];
@@ -6,4 +6,4 @@ export interface TemplateResult {
 export declare const html: (strings: TemplateStringsArray, ...values: unknown[]) => TemplateResult;
 export declare const svg: (strings: TemplateStringsArray, ...values: unknown[]) => TemplateResult;
 export declare const nothing: unique symbol;
-export declare const render: (template: TemplateResult, container: HTMLElement) => unknown;
+export declare const render: (content: unknown, container: HTMLElement | DocumentFragment) => unknown;
