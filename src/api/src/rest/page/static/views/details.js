@@ -1,6 +1,7 @@
 // The panel with the details of a node, file, chunk or task, or the results of a search.
 
 import { activate, cancelDrain, decommission, drain, maintenance } from "../actions.js";
+import { badge } from "../controls.js";
 import { close, details, readMore } from "../details.js";
 import { count, counted, duration, escaped, moment, size } from "../format.js";
 import { HEALTH } from "../health.js";
@@ -8,7 +9,6 @@ import { html, nothing } from "../html.js";
 import { state } from "../state.js";
 import { eventRow } from "./events.js";
 import { nodeState } from "./nodes.js";
-import { badge } from "../controls.js";
 import { actionButton, detailsLink, facts, readOnlyNote, withCode } from "./parts.js";
 import { people } from "./people.js";
 import { policies } from "./policies.js";
@@ -121,6 +121,11 @@ function explanation(why) {
 /** @param {string} id @param {NonNullable<import("../types.d.ts").WhyAnswer["node"]>} state */
 function nodeDetails(id, state) {
   const { node } = details;
+  const { region, zone, rack, host } = node?.capabilities ?? {};
+  /** @type {[string, string][]} */
+  const capabilities = Object.entries(node?.capabilities ?? {}).map(([name, value]) => [escaped(name), escaped(value)]);
+  // The load in its last heartbeat says nothing about a node that is down.
+  const stats = node?.status === "inactive" ? undefined : node?.stats;
   const isDraining = state.wanted === "draining";
   const isOut = isDraining || state.wanted === "maintenance";
   const isRemoved = state.wanted === "removed";
@@ -151,18 +156,11 @@ function nodeDetails(id, state) {
           : `returned ${state.returns} times in a row without staying; avoided until ${moment(state.held_until)}`,
       ],
       ["Addresses", escaped((node?.addresses ?? []).join(", "))],
-      [
-        "Capabilities",
-        Object.entries(node?.capabilities ?? {})
-          .map(([name, value]) => `${escaped(name)}=${escaped(value)}`)
-          .join(", "),
-      ],
-      [
-        "CPU, memory",
-        node?.stats ? `${node.stats.cpu_usage.toFixed(0)} %, ${node.stats.memory_usage.toFixed(0)} %` : "",
-      ],
-      ["Uptime", node?.stats ? duration(node.stats.uptime_seconds) : ""],
-    ])}`;
+      ["Place", escaped([region, zone, rack, host].filter(Boolean).join(" / "))],
+      ["CPU, memory", stats ? `${stats.cpu_usage.toFixed(0)} %, ${stats.memory_usage.toFixed(0)} %` : ""],
+      ["Uptime", stats ? duration(stats.uptime_seconds) : ""],
+    ])}
+    ${capabilities.length ? html`<details class="more"><summary>Technical details</summary>${facts(capabilities)}</details>` : nothing}`;
 }
 
 /** @param {NonNullable<import("../types.d.ts").WhyAnswer["chunk"]>} chunk */

@@ -1,9 +1,9 @@
 // Changes as they happen.
 
+import { badge } from "../controls.js";
 import { escaped, size } from "../format.js";
 import { html } from "../html.js";
 import { state, update } from "../state.js";
-import { badge } from "../controls.js";
 import { detailsLink } from "./parts.js";
 
 /** @typedef {import("../types.d.ts").WatchEvent} Change */

@@ -1,10 +1,10 @@
 // Storage nodes by zone and rack, and as a list.
 
+import { badge } from "../controls.js";
 import { count, counted, duration, EMPTY, escaped, instant, percent, size } from "../format.js";
 import { html, nothing } from "../html.js";
 import { MIN_ROWS, serverNow, state, update } from "../state.js";
 import { layout, nodeMap } from "./node_map.js";
-import { badge } from "../controls.js";
 import { bar, detailsLink, failure } from "./parts.js";
 
 /** @typedef {import("../types.d.ts").NodeRecord} NodeRecord */
@@ -51,16 +51,21 @@ export function nodes() {
       Search for the others.</p>`
         : nothing
     }
-    ${
-      all?.length === 0
-        ? html`<p class="empty">No storage nodes yet. Start one with
-      <code>store --coordinator ${location.protocol}//${escaped(state.cluster?.leader_address ?? "HOST:8080")} --data FOLDER</code>.</p>`
-        : nothing
-    }
+    ${all?.length === 0 ? firstNode() : nothing}
     ${zones(found)}
     ${found.length > 0 ? table(byRank) : nothing}
     ${all && all.length > 0 && found.length === 0 ? html`<p class="empty">No node matches.</p>` : nothing}
   </section>`;
+}
+
+/** A secure cluster takes only the nodes that were invited. */
+function firstNode() {
+  if (state.caller?.name) {
+    return html`<p class="empty">No storage nodes yet. To invite one, run <code>coordinator node invite NAME</code>. Then run
+      <code>sudo store join INVITATION /mnt/disk</code> on the machine with the disk.</p>`;
+  }
+  return html`<p class="empty">No storage nodes yet. Start one with
+    <code>store --coordinator ${location.protocol}//${escaped(state.cluster?.leader_address ?? "HOST:8080")} --data FOLDER</code>.</p>`;
 }
 
 function filters() {

@@ -1,13 +1,13 @@
 // The page: header, summary, problems and sections.
 
 import { token } from "../api.js";
+import { badge } from "../controls.js";
 import { ago, counted } from "../format.js";
 import { html, nothing } from "../html.js";
 import { problems } from "../problems.js";
 import { OLD, serverNow, state, update } from "../state.js";
 import { events } from "./events.js";
 import { nodes } from "./nodes.js";
-import { badge } from "../controls.js";
 import { readOnlyNote, withCode } from "./parts.js";
 import { deletions, drains, repair } from "./repair.js";
 import { replicas } from "./replicas.js";

@@ -17,8 +17,8 @@ const INHERITED = "As in the folder above";
 const PUBLIC = {
   "": INHERITED,
   off: "No",
-  on: "Yes, except encrypted files",
-  "including-encrypted": "Yes, even encrypted files",
+  on: "Yes, except files with an own key",
+  "including-encrypted": "Yes, even files with an own key",
 };
 
 /** A request with these values clears all settings. */
@@ -85,7 +85,10 @@ export function consequences(effect, changes) {
     effect.expiring_current_files && `${counted(effect.expiring_current_files, "file")} will be deleted by ${until}.`,
     changes.expire_after && `From now on, each file is deleted ${changes.expire_after} after its last write.`,
     !effect.is_complete && "Not all files could be counted, so the real numbers are higher.",
-    changes.public && changes.public !== "off" && "Everybody will be able to read these files, without signing in.",
+    changes.public === "on" &&
+      "Everybody will be able to read these files without signing in, except those with an own key.",
+    changes.public === "including-encrypted" &&
+      "Everybody will be able to read these files without signing in. Those with an own key need a gateway that has it.",
     changes.public === "" && "The folder above will decide whether these files are public.",
   ].filter(Boolean);
 }

@@ -1,11 +1,11 @@
 // Under-replicated chunks, drains, and deletions that wait for a decision.
 
 import { approveDeletions, keepChunks, releaseRepair } from "../actions.js";
+import { badge } from "../controls.js";
 import { count, counted, duration, escaped, moment, names, percent, size } from "../format.js";
 import { affectedFiles, unknownReason } from "../health.js";
 import { html, nothing } from "../html.js";
 import { state } from "../state.js";
-import { badge } from "../controls.js";
 import { actionButton, bar, detailsLink, failure } from "./parts.js";
 
 /** Explanation of each class of work (src/core/src/row). @type {Record<string, string>} */
@@ -108,7 +108,7 @@ export function drainProgress(drain) {
     return html`<p>${badge("good", "drained")} since ${moment(drain.drained_at)}; it can be switched off.</p>`;
   }
   if (drain.obstacle) {
-    return html`<p>${badge("warning", "Cannot finish")} ${escaped(drain.obstacle)}. Keep the node running.</p>`;
+    return html`<p>${badge("draining", "Not finished yet")}: ${escaped(drain.obstacle)}. Keep the node running.</p>`;
   }
   return html`${bar(drain.progress_percent)}
     <p>${drain.progress_percent.toFixed(1)} % done, ${count(drain.copies_left)} of ${count(Math.max(drain.copies_at_start, drain.copies_left))} copies left

@@ -1,10 +1,10 @@
 // The replicas of the coordinator.
 
 import { applySettings, removeMember, resize, transferLeader } from "../actions.js";
+import { badge } from "../controls.js";
 import { count, counted, EMPTY, escaped } from "../format.js";
 import { html, nothing } from "../html.js";
 import { readOnlyReason, state } from "../state.js";
-import { badge } from "../controls.js";
 import { actionButton, failure } from "./parts.js";
 
 /** @typedef {import("../types.d.ts").ClusterMember} Member */

@@ -1,10 +1,10 @@
 // The answer to "is my data safe?": files by health, and key figures.
 
+import { badge } from "../controls.js";
 import { ago, count, counted, duration, escaped, size } from "../format.js";
 import { affectedFiles, HEALTH, problemCount, unknownReason } from "../health.js";
 import { html, nothing } from "../html.js";
 import { serverNow, state } from "../state.js";
-import { badge } from "../controls.js";
 import { withCode } from "./parts.js";
 
 /** @typedef {[value: unknown, note?: string]} Figure */
@@ -66,6 +66,8 @@ function tile(health, affected, total) {
     const rest = [...affected.values()].reduce((left, some) => left - some, total);
     [bound, files] = [affected.size > 0 ? "at most" : "", rest > 0 ? rest : undefined];
   }
+  // The bound also counts folders and empty files. Without any node, it would give false hope.
+  if (health === "healthy" && affected.size > 0 && state.stats?.active_nodes === 0) files = undefined;
   const number = files ? html`<small>${bound}</small> ${count(files)}` : html`some <small>chunks</small>`;
   const none = total === undefined ? "?" : "0";
   return html`<li><a href="#/files/${health}" class=${files === undefined ? "none" : ""} title=${HEALTH[health]}>
