@@ -95,13 +95,18 @@ class Page(webdriver.Chrome):
         wait_for(lambda: path.exists() and not list(self.downloads.glob("*.crdownload")), f"the download of {name}")
         return path
 
+    def resize(self, size):
+        """Takes one of the `SIZES`. The phone is in dark mode."""
+        width, height = SIZES[size]
+        metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
+        self.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+        scheme = [{"name": "prefers-color-scheme", "value": "dark" if size == "phone" else "light"}]
+        self.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": scheme})
+
     def picture(self, name):
         """Checks that the page fits both sizes."""
-        for size, (width, height) in SIZES.items():
-            metrics = {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False}
-            self.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
-            scheme = [{"name": "prefers-color-scheme", "value": "dark" if size == "phone" else "light"}]
-            self.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": scheme})
+        for size in SIZES:
+            self.resize(size)
             if "SCREENSHOTS" in os.environ:
                 self.save_screenshot(f"{os.environ['SCREENSHOTS']}/{name}-{size}.png")
             self.until(lambda: self.execute_script("return document.documentElement.scrollWidth <= innerWidth"), size)

@@ -4,6 +4,7 @@ import time
 import zipfile
 
 import requests
+from browser import SIZES
 from selenium.webdriver import ActionChains, Keys
 from support import User
 
@@ -41,6 +42,45 @@ def test_sorting_searching_and_downloading_a_selection(page, user):
     page.picture("menu")
     page.press("Download")
     assert page.downloaded("dom.jpg").read_bytes() == b"dom"
+
+
+def test_search_ignores_special_letters_and_leads_to_folders_and_back(page, user):
+    for name in ("trips/Łódź.jpg", "trips/Straße.jpg", "a.txt"):
+        user.put(name)
+    page.get(user.link)
+    page.fill("Search this folder", "lodz")
+    page.lists("Łódź.jpg")
+    page.fill("Search this folder", "strasse")
+    page.lists("Straße.jpg")
+    page.back()
+    page.lists("trips", "a.txt")
+    assert page.value("Search this folder") == ""
+    page.forward()
+    page.lists("Straße.jpg")
+    page.press("trips")
+    page.until(lambda: sorted(page.names()) == ["Straße.jpg", "Łódź.jpg"], "the folder")
+    assert page.value("Search this folder") == ""
+
+
+def test_phone_has_room_for_long_names_and_for_moving_and_deleting(page, user):
+    name = "Minutes of the general meeting of the allotment gardeners in March 2026, final version.txt"
+    user.put(name)
+    page.resize("phone")
+    page.get(user.link)
+    page.tick(name)
+    text_end, size_start = page.execute_script("""
+        const box = (selector) => {
+          const range = new Range();
+          range.selectNodeContents(document.querySelector(selector));
+          return range.getBoundingClientRect();
+        };
+        return [box(".name > span").bottom, box("td.size").top];
+    """)
+    assert text_end <= size_start
+    for label in ("Download", "Move", "Delete"):
+        place = page.find(label).rect
+        assert place["x"] + place["width"] <= SIZES["phone"][0], label
+    page.picture("long-name")
 
 
 def test_clashes_are_resolved_before_anything_moves(page, user):

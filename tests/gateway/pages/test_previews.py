@@ -51,6 +51,15 @@ def test_grid_loads_only_visible_photos_and_steps_through_them(page, user):
     page.shows("60 of 60")
 
 
+def test_transparent_picture_has_a_light_background_in_dark_mode(page, user):
+    user.put("logo.png", photo(0))
+    page.resize("phone")
+    page.get(user.link)
+    page.press("logo.png")
+    has_loaded(page, ".stage img", "naturalWidth", 300)
+    assert "rgb(255, 255, 255)" in page.all(".stage img")[0].value_of_css_property("background-image")
+
+
 def test_text_has_its_character_set(page, user):
     for encoding in ("utf-8", "utf-8-sig", "utf-16", "cp1252"):
         user.put(f"{encoding}.txt", f"{GREETING} in {encoding}".encode(encoding))

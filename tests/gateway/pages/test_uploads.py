@@ -7,6 +7,8 @@ import socket
 import threading
 
 import pytest
+import requests
+from browser import browser
 from support import MIB, User
 
 from lib.launcher import free_ports
@@ -128,6 +130,98 @@ def test_upload_continues_after_a_reload_and_resends_what_has_changed(page, user
     page.all("input[type=file]")[0].send_keys(str(interrupted.video))
     assert_finished(page, interrupted, user, before + 8 * MIB)
     assert "unfinished" not in page.text()
+
+
+def test_upload_continues_in_another_browser(page, user, interrupted, tmp_path):
+    begin(page, interrupted, user)
+    page.get("about:blank")
+    before = interrupted.cut()
+    with browser(tmp_path / "other") as other:
+        other.get(f"{interrupted.url}/#token={user.token}")
+        other.shows("The upload of “video.mp4” is unfinished.")
+        other.drop(interrupted.video)
+        assert_finished(other, interrupted, user, before)
+
+
+def test_abandoned_upload_is_discarded_in_another_browser_and_frees_the_quota(
+    page, network, user, interrupted, tmp_path
+):
+    network.command("policy", "set", user.folder, "--quota=61MiB")
+    begin(page, interrupted, user)
+    page.get("about:blank")
+    interrupted.cut()
+    (tmp_path / "film.mp4").write_bytes(os.urandom(48 * MIB))
+    with browser(tmp_path / "other") as other:
+        other.get(user.link)
+        other.drop(tmp_path / "film.mp4")
+        other.shows("Uploaded 0 of 1 file")
+        other.shows("The upload of “film.mp4” and 1 other file is unfinished.")
+        other.picture("abandoned")
+        other.press("Discard")
+        other.until(lambda: "is unfinished" not in other.text(), "the end of the reminder")
+        other.press("Retry the rest")
+        other.shows("Uploaded 1 file (48.0 MiB).")
+
+
+def test_owner_discards_what_a_visitor_has_abandoned_and_the_link_has_room_again(page, network, gateway, user):
+    link = user.share("inbox/", method="DROP", max_size=10)
+    visitor = {"link": link["page"].split("#")[1]}
+
+    def announce(name):
+        return requests.post(f"{user.url}/api/uploads", params=visitor, json={"id": name, "size": 10})
+
+    assert announce("left.jpg").ok
+    assert "Unfinished uploads take room too" in announce("next.jpg").json()["for_people"]
+    assert not requests.get(f"{user.url}/api/unfinished-uploads", params=visitor).ok
+    stranger = User.new(network, gateway)
+    assert stranger.call("GET", "/api/unfinished-uploads", params={"prefix": user.folder}).status_code == 403
+    page.get(user.link)
+    page.shows("The upload of “left.jpg” is unfinished. It was sent through a link")
+    page.press("Discard")
+    page.until(lambda: "is unfinished" not in page.text(), "the end of the reminder")
+    assert announce("next.jpg").ok
+
+
+def test_folder_is_not_renamed_during_its_upload_without_a_word(page, user, tmp_path):
+    def rename(page):
+        page.press("Actions for trip", "Rename")
+        page.fill("New name", "holiday")
+        page.press("Rename")
+
+    user.put("trip/first.jpg")
+    (tmp_path / "trip").mkdir()
+    (tmp_path / "trip/video.mp4").write_bytes(bytes(9 * MIB))
+    page.get(user.link)
+    # The parts wait, while other requests pass.
+    page.execute_script("XMLHttpRequest.prototype.send = () => {}")
+    page.drop(tmp_path / "trip")
+    page.until(lambda: user.call("GET", "/api/unfinished-uploads", params={"prefix": user.folder}).json()["items"])
+    rename(page)
+    page.shows("Files are still being uploaded into “trip”.")
+    with browser(tmp_path / "other") as other:
+        other.get(user.link)
+        rename(other)
+        other.shows("An upload into “trip” is unfinished. If it continues, that folder will appear again.")
+    assert user.ids() == ["trip/first.jpg"]
+
+
+def test_chosen_folder_has_entries_and_any_name_and_outlasts_its_last_file(page, network, user, tmp_path):
+    (tmp_path / "album/old").mkdir(parents=True)
+    (tmp_path / "album/old/a.jpg").write_bytes(b"a")
+    (tmp_path / "album/Icon\r").write_bytes(b"icon")
+    user.put("from S3/b.jpg")
+    page.get(user.link)
+    page.lists("from S3")
+    page.all("input[webkitdirectory]")[0].send_keys(str(tmp_path / "album"))
+    page.shows("Uploaded 2 files")
+    assert user.ids() == ["album/", "album/Icon\u201b0D", "album/old/", "album/old/a.jpg", "from S3/b.jpg"]
+    network.command("file", "get", f"{user.folder}album", f"--to={tmp_path}/copy")
+    assert (tmp_path / "copy/Icon\r").read_bytes() == b"icon"
+
+    page.press("from S3", "Actions for b.jpg", "Move", f"Up to “{user.folder[:-1]}”", "Move here")
+    page.shows("Moved 1 file.")
+    page.press(user.folder[:-1])
+    page.lists("album", "from S3", "b.jpg")
 
 
 def test_cancelled_upload_frees_its_parts(page, network, user, interrupted):

@@ -126,10 +126,32 @@ struct Page {
     history_start: Option<String>,
 }
 
+/// Letters that Unicode does not split into a base and an accent, as people type them without their key.
+const PLAIN_SPELLINGS: [(char, &str); 11] = [
+    ('ß', "ss"),
+    ('æ', "ae"),
+    ('ð', "d"),
+    ('ø', "o"),
+    ('þ', "th"),
+    ('đ', "d"),
+    ('ħ', "h"),
+    ('ı', "i"),
+    ('ł', "l"),
+    ('œ', "oe"),
+    ('ς', "σ"),
+];
+
 /// Ignores case and accents, and the way in which a system encodes those.
 fn folded(text: &str) -> String {
     let letters = text.nfkd().filter(|letter| !is_combining_mark(*letter));
-    letters.flat_map(char::to_lowercase).collect()
+    let mut folded = String::with_capacity(text.len());
+    for letter in letters.flat_map(char::to_lowercase) {
+        match PLAIN_SPELLINGS.iter().find(|(special, _)| *special == letter) {
+            Some((_, plain)) => folded.push_str(plain),
+            None => folded.push(letter),
+        }
+    }
+    folded
 }
 
 /// Returns the files and folders below `folder` whose own names contain all words. A folder may appear on several pages.
@@ -178,6 +200,22 @@ pub(super) async fn admit_to_folder(
     let visitor = Visitor::admit(gateway, request, &grant).await?;
     if visitor.has_listed_link() && query_of(&request.uri).contains_key("at") {
         return Code::AccessDenied.fail("at: a link gives no access to earlier versions");
+    }
+    // A user may open a folder before it has content. The folder of a link always has an entry.
+    if visitor.has_listed_link() {
+        let query = FolderQuery {
+            prefix: folder,
+            ..FolderQuery::default()
+        };
+        let files = &visitor.files;
+        if files
+            .look_up(files.api().first_in_folder(&query))
+            .await?
+            .is_none()
+        {
+            return Err(Code::NoSuchKey
+                .tell("This folder does not exist. It may have been deleted, moved or renamed."));
+        }
     }
     Ok(visitor)
 }

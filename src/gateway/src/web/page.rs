@@ -39,6 +39,7 @@ static PAGE: Page = Page {
         "previews.js",
         "sharing.js",
         "transfer.js",
+        "unfinished.js",
         "uploads.js",
         "viewer.js",
     ),

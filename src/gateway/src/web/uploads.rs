@@ -15,15 +15,18 @@ use data_encoding::{BASE64, BASE64URL_NOPAD};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use zephyrfs_client::proxy::{Condition, Ending, IdCheck, MAX_BODY_FILE};
-use zephyrfs_proto::coordinator::WriteRules;
+use zephyrfs_proto::coordinator::{UploadSummary, WriteRules};
 use zephyrfs_proto::rest::{CountDropRequest, LinkOperation, LinkRecord};
 use zephyrfs_server::parameters::{Place, Route};
 
 use super::api::{answer, receive_with};
+use super::entries::Entry;
 use super::routes::RouteTable;
 use super::visitor::{listed_link_of, own_files};
-use crate::failure::{Code, Failure, Result};
-use crate::files::multipart::{ID_DIGITS, MAX_PARTS, MultipartUpload, joined_etag, no_upload};
+use crate::failure::{Code, Failure, Result, found};
+use crate::files::multipart::{
+    ID_DIGITS, MAX_PARTS, MultipartUpload, PART, joined_etag, no_upload, session_id,
+};
 use crate::files::{
     Algorithm, CallerFiles, Digests, Expected, Incoming, Object, attributes_at, check_size, query_of,
     stream_of,
@@ -32,6 +35,12 @@ use crate::gateway::Gateway;
 
 /// The name in the metadata of a session for the size of its file.
 const SIZE: &str = "s3.size";
+
+/// The name in the metadata of a session for the id of the link through which it was begun.
+const LINK: &str = "s3.link";
+
+/// Uploads on a page of their list. Each takes a lookup.
+const PAGE_SIZE: usize = 50;
 
 /// Parts consist of whole chunks, so that equal content shares them with the uploads of other clients.
 const CHUNK: u64 = 4 << 20;
@@ -48,7 +57,10 @@ pub(super) fn add_routes(routes: RouteTable) -> RouteTable {
         .with(Place::Body(""), &["id", "size", "modified", "type"]);
     let part = of_upload(Method::PUT, path).with(Place::Query, &["part", "crc32"]);
     let end = of_upload(Method::POST, "/api/uploads/finish").with(Place::Body(""), &["replace"]);
+    let list =
+        Route::new(Method::GET, "/api/unfinished-uploads").with(Place::Query, &["prefix", "page_token"]);
     routes
+        .add(list, get(list_unfinished))
         .add(beginning, post(begin))
         .add(of_upload(Method::GET, path), get(show))
         .add(part, put(store_part))
@@ -142,13 +154,19 @@ impl Uploader {
 
     /// Takes room of the link for a file, or gives it back.
     async fn count(&self, size: u64, is_given_up: bool) -> Result<()> {
-        let Some(link) = &self.link else {
-            return Ok(());
-        };
+        match &self.link {
+            Some(link) => self.count_for(&link.id, size, is_given_up).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn count_for(&self, link_id: &str, size: u64, is_given_up: bool) -> Result<()> {
         let file = CountDropRequest { size, is_given_up };
-        match self.files.api().count_drop(&link.id, &file).await {
-            Err(error) if error.status() == Some(StatusCode::CONFLICT) => Err(Code::EntityTooLarge
-                .tell("This link has no room left for the file. Ask for a new link with more room.")),
+        match self.files.api().count_drop(link_id, &file).await {
+            Err(error) if error.status() == Some(StatusCode::CONFLICT) => Err(Code::EntityTooLarge.tell(
+                "This link has no room left for the file. Unfinished uploads take room too. Ask its owner to discard \
+                 them, or to make a link with more room.",
+            )),
             counted => counted.map(drop).map_err(Failure::from),
         }
     }
@@ -158,8 +176,68 @@ impl Uploader {
         let session = upload.open(&upload.session).await?;
         let division = Division::of_session(&session)?;
         upload.abort().await?;
-        self.count(division.size, true).await
+        match session.record.metadata.get(LINK) {
+            // The link may have ended, or belong to another user of the folder.
+            Some(link_id) if self.link.is_none() => {
+                found(self.count_for(link_id, division.size, true).await).map(drop)
+            }
+            _ => self.count(division.size, true).await,
+        }
     }
+
+    /// Describes a listed upload. Returns `None` if it has ended, or was begun by another kind of client.
+    async fn describe(&self, listed: UploadSummary) -> Result<Option<Value>> {
+        let name = listed.upload_id.strip_prefix(PART);
+        let (Some(id), Some(file)) = (name.and_then(session_id), listed.file) else {
+            return Ok(None);
+        };
+        let upload = MultipartUpload::named(self.files.clone(), file.file_id, id)?;
+        let session = match upload.open(&upload.session).await {
+            Err(failure) if matches!(failure.code, Code::NoSuchUpload | Code::InvalidObjectState) => {
+                return Ok(None);
+            }
+            opened => opened?,
+        };
+        let Ok(division) = Division::of_session(&session) else {
+            return Ok(None);
+        };
+        Ok(Some(json!({
+            "upload": self.name_of(&upload)?,
+            "id": upload.file_id,
+            "size": division.size,
+            "modified": Entry::of_record(&session.record, "").modified,
+            "is_dropped": session.record.metadata.contains_key(LINK),
+            "expires_at": listed.expires_at,
+        })))
+    }
+}
+
+/// Lists the unfinished uploads to a user's files. The holder of a link must not learn what others send.
+async fn list_unfinished(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
+    let owner = Uploader {
+        files: own_files(&gateway, &request)?,
+        link: None,
+    };
+    let mut query = query_of(&request.uri);
+    let prefix = query.remove("prefix").unwrap_or_default();
+    let mut pages = owner
+        .files
+        .api()
+        .multipart_uploads(&prefix, &prefix)
+        .with_page_size(PAGE_SIZE);
+    if let Some(token) = query.get("page_token") {
+        pages = pages.starting_at(token);
+    }
+    let page = owner.files.look_up(pages.next_page()).await?;
+    let mut items = Vec::new();
+    for listed in page.map(|page| page.items).unwrap_or_default() {
+        items.extend(owner.describe(listed).await?);
+    }
+    answer(
+        &owner.files,
+        &json!({"items": items, "next_page_token": pages.token()}),
+    )
+    .await
 }
 
 fn numbered(name: &str, number: u32) -> String {
@@ -226,11 +304,14 @@ async fn begin(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) 
         }
         return Code::EntityTooLarge.fail("its quota or the limits do not allow a file of this size");
     }
-    let ending = Ending {
+    let mut ending = Ending {
         content_type: new.content_type,
         metadata: [(SIZE.to_owned(), new.size.to_string())].into(),
         ..Ending::default()
     };
+    if let Some(link) = &uploader.link {
+        ending.metadata.insert(LINK.to_owned(), link.id.clone());
+    }
     check_size(&ending)?;
 
     let attributes = new.modified.map(|modified| attributes_at(&id, modified));

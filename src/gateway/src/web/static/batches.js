@@ -1,11 +1,11 @@
 // Changes many entries, a thousand with each request, and tells the user how far it got.
 
 import { address, call, Refusal } from "./api.js";
+import { Dialog } from "./dialogs.js";
 import { count, counted } from "./format.js";
+import { html, nothing } from "./html.js";
 import { childOf, isFolder, quoted } from "./names.js";
 import { button, changed, explain, notify } from "./parts.js";
-import { Dialog } from "./dialogs.js";
-import { html, nothing } from "./html.js";
 
 /** The limits of one request. The gateway allows 1 MiB, and a character takes at most three bytes. */
 const MAX_CHANGES = 1000;
@@ -37,7 +37,8 @@ async function withProgress(title, work) {
   let total = 0;
   /** @type {Dialog | undefined} */
   let shown;
-  const content = () => html`<progress aria-label=${title} max=${total || nothing} value=${total ? done : nothing}></progress>
+  const content =
+    () => html`<progress aria-label=${title} max=${total || nothing} value=${total ? done : nothing}></progress>
     <div class="row">
       <p class="note">${total ? `${count(done)} of ${count(total)}` : ""}</p>${button("Stop", () => shown?.close())}
     </div>`;

@@ -4,12 +4,13 @@ import { canWrite, home, keptFor, ownSubfolders, restorableUntil } from "./accou
 import { allEntries, call, fileAddress, firstItem, read, withContents } from "./api.js";
 import { changeAll, whileLooking } from "./batches.js";
 import { askAboutClashes, entriesAround } from "./clashes.js";
+import { ask, choose, Dialog } from "./dialogs.js";
 import { counted, escaped, size } from "./format.js";
 import { undoDeletion } from "./history.js";
+import { html, nothing } from "./html.js";
 import { checkedName, filesIn, isFolder, nameOf, parentOf, quoted, Taken } from "./names.js";
 import { area, button, changed, field, icon, report } from "./parts.js";
-import { ask, choose, Dialog } from "./dialogs.js";
-import { html, nothing } from "./html.js";
+import { checkNoUploadsInto } from "./uploads.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
 
@@ -37,6 +38,17 @@ export function createFolder(parent) {
   });
 }
 
+/** Other clients make folders without an entry, which would vanish with their last file. @param {Entry[]} gone */
+async function keepFoldersOf(gone) {
+  const folders = gone.map(({ id }) => id).filter(isFolder);
+  for (const parent of new Set(gone.map(({ id }) => parentOf(id)))) {
+    const isGoneToo = folders.some((folder) => parent.startsWith(folder));
+    if (isGoneToo || parent === home() || !canWrite(parent) || (await exists(parent))) continue;
+    await call("PUT", fileAddress(parent));
+    changed();
+  }
+}
+
 /** Returns a sentence if the user has shared any of these entries. @param {Entry[]} entries */
 async function noteOnLinks(entries) {
   const ids = new Set(entries.map(({ id }) => id));
@@ -48,6 +60,8 @@ async function noteOnLinks(entries) {
 
 /** Resolves to true unless the user cancels. @param {Entry[]} selection */
 export async function remove(selection) {
+  const folders = selection.map(({ id }) => id).filter(isFolder);
+  const noteOnUploads = await checkNoUploadsInto(folders);
   const entries = await whileLooking(() => withContents(selection));
   if (!entries) return false;
   const files = filesIn(entries);
@@ -56,13 +70,14 @@ export async function remove(selection) {
     files.length ? `This deletes ${counted(files.length, "file")} (${size(bytes)}).` : "There are no files in it.",
     restorableUntil((files.length ? files : entries).map(({ id }) => id)),
     await noteOnLinks(entries),
+    noteOnUploads,
   ];
   if (!(await choose(`Delete ${subject(selection)}?`, html`<p>${sentences.join(" ")}</p>`, ["Delete"]))) return false;
-  const folders = selection.map(({ id }) => id).filter(isFolder);
   /** @param {Entry} entry */
   const deletion = ({ id }) => ({ action: "delete", id, with_folder: folders.find((folder) => id.startsWith(folder)) });
   const isKept = entries.some(({ id }) => keptFor(id) > 0);
   await changeAll(["Deleting", "Deleted"], entries, deletion, isKept ? undoDeletion : undefined);
+  await keepFoldersOf(selection);
   return true;
 }
 
@@ -82,7 +97,10 @@ function moveOf(move, folders) {
  * @param {Taken} taken
  */
 async function consequences(newIds, entries, taken) {
-  const sentences = new Set([await noteOnLinks(entries)]);
+  const sentences = new Set([
+    await checkNoUploadsInto([...newIds.keys()].filter(isFolder)),
+    await noteOnLinks(entries),
+  ]);
   /** The ids of the selection about whose policies the user is warned. @type {string[]} */
   const warned = [];
   /** @type {Map<string, boolean>} */
@@ -166,6 +184,7 @@ async function relocate(selection, folder, newIdOf, isRenaming = false) {
     ({ size: _, ...move }) => moveOf(move, renamed),
     isReversible ? moveBack : undefined,
   );
+  await keepFoldersOf(moving);
   return true;
 }
 

@@ -2,11 +2,11 @@
 
 import { restorableUntil } from "./account.js";
 import { allEntries, withContents } from "./api.js";
+import { choose } from "./dialogs.js";
 import { counted } from "./format.js";
+import { html } from "./html.js";
 import { childOf, isFolder, quoted } from "./names.js";
 import { nameList } from "./parts.js";
-import { choose } from "./dialogs.js";
-import { html } from "./html.js";
 
 /**
  * Returns all entries that could be in the way of new ids below a folder.

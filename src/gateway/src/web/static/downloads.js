@@ -1,9 +1,9 @@
 // Has the browser save a file, or several as a ZIP archive.
 
 import { address, checkReadable, contentAddress, credentials, post } from "./api.js";
+import { html } from "./html.js";
 import { isFolder } from "./names.js";
 import { elementOf, report } from "./parts.js";
-import { html } from "./html.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
 

@@ -1,10 +1,10 @@
 // The health of files, as short labels in the list.
 
 import { firstItem, limited } from "./api.js";
-import { counted } from "./format.js";
-import { isFolder } from "./names.js";
 import { badge } from "./controls.js";
+import { counted } from "./format.js";
 import { html, nothing } from "./html.js";
+import { isFolder } from "./names.js";
 
 /** The meaning of each state. @type {Record<string, string>} */
 const MEANINGS = {

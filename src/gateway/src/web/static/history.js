@@ -3,13 +3,13 @@
 import { canWrite, now } from "./account.js";
 import { allEntries, pages, read, withContents } from "./api.js";
 import { amount, changeAll, whileLooking } from "./batches.js";
+import { ask, choose, closeDialogs, Dialog } from "./dialogs.js";
 import { downloadFile } from "./downloads.js";
 import { count, escaped, size } from "./format.js";
 import { healthInWords } from "./health.js";
-import { childOf, filesIn, isFolder, nameOf, parentOf, quoted } from "./names.js";
-import { area, button, exactTime, field, icon, nameList, notify, time } from "./parts.js";
-import { ask, choose, closeDialogs, Dialog } from "./dialogs.js";
 import { html, nothing } from "./html.js";
+import { childOf, commonFolder, filesIn, isFolder, nameOf, quoted } from "./names.js";
+import { area, button, exactTime, field, icon, nameList, notify, time } from "./parts.js";
 import { goTo } from "./place.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
@@ -107,9 +107,7 @@ function restore(versions, replace) {
 /** @param {Entry[]} deleted */
 export async function undoDeletion(deleted) {
   const ids = new Set(deleted.map(({ id }) => id));
-  let prefix = deleted[0]?.id ?? "";
-  for (const id of ids) while (!id.startsWith(prefix)) prefix = parentOf(prefix);
-  const found = await whileLooking(() => lastVersions(prefix));
+  const found = await whileLooking(() => lastVersions(commonFolder(ids)));
   if (!found) return;
   const versions = found.filter(({ id }) => ids.has(id));
   if (versions.length < ids.size) {
@@ -146,7 +144,10 @@ export async function showDeleted(folder) {
   for (const [child, versions] of groups) groups.set(child, lastContent(child, versions, existing.has(child)));
   const deleted = [...missing.filter(({ id }) => id === folder), ...[...groups.values()].flat()];
   const rows = [...groups].slice(0, MAX_ROWS).map(([id, versions]) => deletedRow(id, versions));
-  const restoreAll = button(`Restore all ${amount(deleted)}`, closing(() => restore(deleted, false)));
+  const restoreAll = button(
+    `Restore all ${amount(deleted)}`,
+    closing(() => restore(deleted, false)),
+  );
   const content = html`
     ${rows.length ? html`<ul class="items">${rows}</ul>` : html`<p class="empty">No deleted files are kept here.</p>`}
     ${groups.size > MAX_ROWS ? html`<p class="note">${count(groups.size - MAX_ROWS)} older ones are not listed.</p>` : nothing}

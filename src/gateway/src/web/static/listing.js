@@ -2,9 +2,9 @@
 
 import { contentAddress, limited, pages } from "./api.js";
 import { count, escaped, size } from "./format.js";
+import { html, nothing, render } from "./html.js";
 import { isFolder, nameOf, parentOf } from "./names.js";
 import { area, button, elementOf, icon, iconButton, loading, time } from "./parts.js";
-import { html, nothing, render } from "./html.js";
 import { kindOf } from "./previews.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
@@ -140,7 +140,9 @@ export class Listing {
     this.#page = Math.max(0, Math.min(this.#page, Math.ceil(this.entries.length / PAGE) - 1));
     const shown = this.entries.slice(this.#page * PAGE, (this.#page + 1) * PAGE);
     const none = this.isLoading ? loading() : html`<p class="empty nothing">${this.emptyText}</p>`;
-    const content = shown.length ? [this.isGrid ? this.#grid(shown) : this.#table(shown), this.#pager(shown.length)] : none;
+    const content = shown.length
+      ? [this.isGrid ? this.#grid(shown) : this.#table(shown), this.#pager(shown.length)]
+      : none;
     return html`<section id="listing" class="card listing" aria-label="Files" tabindex="-1">${content}</section>`;
   }
 
@@ -154,7 +156,8 @@ export class Listing {
       this.behaviour.draw();
       area("listing").scrollIntoView();
     };
-    const choose = (/** @type {Event} */ event) => turnTo(/** @type {HTMLSelectElement} */ (event.target).selectedIndex);
+    const choose = (/** @type {Event} */ event) =>
+      turnTo(/** @type {HTMLSelectElement} */ (event.target).selectedIndex);
     const first = this.#page * PAGE;
     const options = Array.from(
       { length: Math.ceil(total / PAGE) },
@@ -264,7 +267,9 @@ export class Listing {
   /** @param {Entry[]} entries */
   #grid(entries) {
     const tiles = entries.map(
-      (entry) => html`<li class=${this.selected.has(entry.id) ? "selected" : ""} draggable=${Boolean(this.behaviour.showMenu)}
+      (
+        entry,
+      ) => html`<li class=${this.selected.has(entry.id) ? "selected" : ""} draggable=${Boolean(this.behaviour.showMenu)}
         data-id=${entry.id} data-folder=${isFolder(entry.id) ? entry.id : nothing}>
         ${this.#opener(entry, this.#picture(entry))}${this.#box(entry)}${this.#menuButton(entry)}
       </li>`,
@@ -284,7 +289,9 @@ export class Listing {
     this.#pictures.set(key, frame);
     this.#loaders.set(frame, async () => {
       try {
-        const photo = elementOf(html`<img src=${await contentAddress(entry)} alt="" draggable="false" decoding="async" />`);
+        const photo = elementOf(
+          html`<img src=${await contentAddress(entry)} alt="" draggable="false" decoding="async" />`,
+        );
         await new Promise((resolve, reject) => Object.assign(photo, { onload: resolve, onerror: reject }));
         render(photo, frame);
       } catch {

@@ -16,14 +16,14 @@ import {
 import { actionsFor, canMove, folderActions } from "./actions.js";
 import { credentials, hasStatus } from "./api.js";
 import { moveInto } from "./changes.js";
+import { closeDialogs, menu } from "./dialogs.js";
 import { watchDragging } from "./dragging.js";
 import { count, escaped, names } from "./format.js";
 import { healthLabel, recheckDoubts } from "./health.js";
+import { html, nothing } from "./html.js";
 import { Listing, viewSwitch } from "./listing.js";
 import { nameOf, quoted } from "./names.js";
 import { area, button, exactTime, explain, iconButton, loading, redraw, report } from "./parts.js";
-import { closeDialogs, menu } from "./dialogs.js";
-import { html, nothing } from "./html.js";
 import { breadcrumbs, fragmentOf, goTo, placeInAddress } from "./place.js";
 import { showLinks } from "./sharing.js";
 import { dismissSuccesses, picker, remindOfUnfinished, uploadButton } from "./uploads.js";

@@ -23,16 +23,32 @@ export const quoted = (id) => `“${escaped(nameOf(id)) || "All files"}”`;
 /** @param {Entry[]} entries */
 export const filesIn = (entries) => entries.filter(({ id }) => !isFolder(id));
 
+/** Returns the innermost folder that is, or contains, all these ids. For one file, it returns its id. @param {Iterable<string>} ids */
+export function commonFolder(ids) {
+  let [prefix = ""] = ids;
+  for (const id of ids) while (!id.startsWith(prefix)) prefix = parentOf(prefix);
+  return prefix;
+}
+
+/** Writes the characters that no id can contain as `coordinator file put` does (src/client/src/content/names.rs). @param {string} path */
+export function idOfPath(path) {
+  const quote = (/** @type {number} */ byte) => `‛${byte.toString(16).toUpperCase().padStart(2, "0")}`;
+  return path.replace(/\p{Cc}|‛(?=[0-9A-F]{2})/gu, (letter) =>
+    Array.from(new TextEncoder().encode(letter), quote).join(""),
+  );
+}
+
 /** Checks a name that the user has typed. @param {string} text */
 export function checkedName(text) {
   const name = text.trim();
   if (name.includes("/")) throw new Error("A name cannot contain a slash. To put something into a folder, move it.");
+  if (/\p{Cc}/u.test(name)) throw new Error("A name cannot contain tabs or other invisible control characters.");
   if (["", ".", ".."].includes(name)) throw new Error("A name cannot be empty, “.” or “..”.");
   return name;
 }
 
 /** Yields the folders on the way to an id, and then the id. @param {string} id */
-function* stepsTo(id) {
+export function* stepsTo(id) {
   for (let step = ""; step !== id; ) {
     step = childOf(step, id);
     yield step;

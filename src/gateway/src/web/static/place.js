@@ -1,8 +1,8 @@
 // The folder that is shown. It is part of the address, so that bookmarks and the back button work.
 
 import { escaped } from "./format.js";
-import { childOf, nameOf } from "./names.js";
 import { html, nothing } from "./html.js";
+import { childOf, nameOf } from "./names.js";
 
 /** @typedef {{folder: string, at?: string, search?: string}} Place */
 
@@ -39,7 +39,9 @@ export function breadcrumbs(top, folder, linkTo) {
     steps.push(step);
   }
   const links = steps.map(
-    (step) => html`<a href=${linkTo(step)} draggable="false" data-folder=${step} aria-current=${step === folder ? "page" : nothing}
+    (
+      step,
+    ) => html`<a href=${linkTo(step)} draggable="false" data-folder=${step} aria-current=${step === folder ? "page" : nothing}
       >${step ? escaped(nameOf(step)) : "All files"}</a>`,
   );
   return html`<nav aria-label="Folder" tabindex="-1">${links}</nav>`;

@@ -2,9 +2,9 @@
 
 import { checkReadable, contentAddress, send } from "./api.js";
 import { escaped, size } from "./format.js";
+import { html, nothing } from "./html.js";
 import { isFolder, nameOf } from "./names.js";
 import { explain, icon } from "./parts.js";
-import { html, nothing } from "./html.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
 

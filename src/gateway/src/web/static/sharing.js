@@ -2,11 +2,11 @@
 
 import { canWrite, quotaOf } from "./account.js";
 import { absolute, call, post, read } from "./api.js";
+import { Dialog } from "./dialogs.js";
 import { escaped, size } from "./format.js";
+import { html, nothing } from "./html.js";
 import { isFolder, quoted } from "./names.js";
 import { button, copyable, field, guarded, report, time } from "./parts.js";
-import { Dialog } from "./dialogs.js";
-import { html, nothing } from "./html.js";
 
 /**
  * @typedef {object} Link

@@ -1,9 +1,8 @@
-// Sends one file, however often the connection breaks. Larger files go in parts, which outlast a reload of the page.
+// Sends one file, however often the connection breaks. Larger files go in parts, which outlast the page.
 
 import {
   address,
   authorization,
-  call,
   credentials,
   fileAddress,
   forEachInParallel,
@@ -13,18 +12,20 @@ import {
   Refusal,
   read,
 } from "./api.js";
+import { discard, forget, remember, uploadOf } from "./unfinished.js";
 
 /**
  * @typedef {object} Transfer
  * @property {string} id
  * @property {File} file
  * @property {boolean} replace
+ * @property {boolean} wasBegun an unfinished upload to its id is known
  * @property {AbortSignal} signal
  * @property {(stored: number, sent: number) => void} advance gets the bytes that count as stored, and those that were just sent
  * @property {(reason: string) => void} wait gets why the transfer waits, or an empty text when it goes on
  */
 
-/** @typedef {{upload: string, id: string}} Unfinished */
+/** @typedef {{upload: string, part_size: number, parts?: (number | null)[]}} Opened */
 
 /** Largest file that is first tried with one request. */
 const SMALL = 8 << 20;
@@ -49,27 +50,6 @@ function crc32(bytes) {
   for (let at = 0; at < bytes.length; at += 1)
     value = (CRC_TABLE[(value ^ (bytes[at] ?? 0)) & 255] ?? 0) ^ (value >>> 8);
   return ~value >>> 0;
-}
-
-/** The start of the keys under which this browser remembers the uploads of this user or link. */
-const ownKeys = () => `upload ${credentials.link.slice(-16)} `;
-
-/** Returns the uploads that an earlier visit has left, by their keys. @returns {[string, Unfinished][]} */
-export function unfinished() {
-  const own = Object.entries(localStorage).filter(([key]) => key.startsWith(ownKeys()));
-  return own.map(([key, text]) => [key, JSON.parse(text)]);
-}
-
-/** Frees the space of an unfinished upload. If the gateway cannot be told, it stays in the list. @param {string} key */
-export async function discard(key) {
-  const known = localStorage.getItem(key);
-  if (!known) return;
-  try {
-    await call("DELETE", address("api/uploads", { upload: JSON.parse(known).upload }));
-  } catch (error) {
-    if (error instanceof Refusal && error.isTemporary) return;
-  }
-  localStorage.removeItem(key);
 }
 
 /** @param {Blob} content */
@@ -125,26 +105,22 @@ async function sendWhole({ id, file, replace, signal, advance }) {
 }
 
 /**
- * Returns the upload under a key with the checksums of its parts, or begins one.
+ * Returns the unfinished upload of a file with the checksums of its parts, or begins one.
  * @param {Transfer} transfer
- * @param {string} key
- * @returns {Promise<{upload: string, part_size: number, parts?: (number | null)[]}>}
+ * @param {string} upload its name, if that is known
+ * @returns {Promise<Opened>}
  */
-async function open({ id, file }, key) {
-  const known = localStorage.getItem(key);
-  if (known) {
-    const { upload } = JSON.parse(known);
-    return { upload, ...(await read("uploads", { upload })) };
-  }
-  const begun = await post("uploads", { id, size: file.size, modified: file.lastModified, type: file.type });
-  localStorage.setItem(key, JSON.stringify({ upload: begun.upload, id }));
+async function open({ id, file }, upload) {
+  if (upload) return { upload, ...(await read("uploads", { upload })) };
+  const facts = { id, size: file.size, modified: file.lastModified };
+  const begun = await post("uploads", { ...facts, type: file.type });
+  remember({ ...facts, upload: begun.upload });
   return begun;
 }
 
-/** Sends the parts that the gateway lacks, and returns the name of the upload. @param {Transfer} transfer @param {string} key */
-async function sendParts(transfer, key) {
+/** Sends the parts that the gateway lacks. @param {Transfer} transfer @param {Opened} opened */
+async function sendParts(transfer, { upload, part_size: partSize, parts = [] }) {
   const { file, signal, advance } = transfer;
-  const { upload, part_size: partSize, parts = [] } = await open(transfer, key);
   transfer.wait("");
   const indexes = Array.from({ length: Math.max(1, Math.ceil(file.size / partSize)) }, (_, index) => index);
   let stored = 0;
@@ -166,7 +142,6 @@ async function sendParts(transfer, key) {
   };
   // One part travels while the gateway stores the other.
   await forEachInParallel(indexes, 2, (index) => withConnection(() => sendPart(index)));
-  return upload;
 }
 
 /** Returns true if a write whose answer was lost has stored the file. @param {Transfer} transfer */
@@ -201,23 +176,29 @@ export async function persist({ signal, wait }, send) {
 /** @param {Transfer} transfer */
 export async function sendFile(transfer) {
   const { id, file, replace, signal } = transfer;
-  const key = ownKeys() + JSON.stringify([id, file.size, file.lastModified]);
-  /** The upload once it has all parts. Only its completion is repeated then, which is safe even if it has succeeded. */
-  let complete = "";
+  let upload = "";
+  /** The upload has all parts. Only its completion is repeated then, which is safe even if it has succeeded. */
+  let isComplete = false;
   /** @param {number} attempt */
   const send = async (attempt) => {
     // A refusal that comes before the body is sent can look like a broken connection. The beginning of an upload gets it clearly.
-    if (attempt === 0 && file.size <= SMALL && !credentials.link && !localStorage.getItem(key))
-      return sendWhole(transfer);
+    if (attempt === 0 && file.size <= SMALL && !credentials.link && !transfer.wasBegun) return sendWhole(transfer);
     try {
-      complete ||= await sendParts(transfer, key);
+      if (!isComplete) {
+        upload ||= await uploadOf(id, file);
+        const opened = await open(transfer, upload);
+        upload = opened.upload;
+        await sendParts(transfer, opened);
+        isComplete = true;
+      }
       signal.throwIfAborted();
-      await post("uploads/finish", { replace }, { upload: complete });
-      return localStorage.removeItem(key);
+      await post("uploads/finish", { replace }, { upload });
+      return forget(upload);
     } catch (error) {
       if (error instanceof Refusal && error.code === "NoSuchUpload") {
-        localStorage.removeItem(key);
-        complete = "";
+        forget(upload);
+        upload = "";
+        isComplete = false;
       }
       throw error;
     }
@@ -227,7 +208,7 @@ export async function sendFile(transfer) {
   } catch (error) {
     const isStored = hasStatus(error, 412) && (await hasArrived(transfer));
     // After other failures, such as a full quota, the parts are still of use.
-    if (signal.aborted || isStored) await discard(key);
+    if (upload && (signal.aborted || isStored)) await discard(upload);
     if (!isStored) throw error;
   }
 }

@@ -1,13 +1,14 @@
 // Takes the files that the user chooses or drops, and shows how their upload goes.
 
-import { call, credentials, fileAddress, forEachInParallel } from "./api.js";
+import { call, credentials, fileAddress, forEachInParallel, Refusal } from "./api.js";
 import { whileLooking } from "./batches.js";
 import { askAboutClashes, entriesAround } from "./clashes.js";
 import { count, counted, escaped, size } from "./format.js";
-import { isFolder, nameOf, quoted, Taken } from "./names.js";
-import { area, button, changed, clearNotice, elementOf, explain, icon, iconButton, report } from "./parts.js";
 import { html, nothing, render } from "./html.js";
-import { discard, persist, sendFile, unfinished } from "./transfer.js";
+import { commonFolder, idOfPath, isFolder, nameOf, quoted, stepsTo, Taken } from "./names.js";
+import { area, button, changed, clearNotice, elementOf, explain, icon, iconButton, report } from "./parts.js";
+import { persist, sendFile } from "./transfer.js";
+import { allUnfinished, discard, unfinishedBelow } from "./unfinished.js";
 
 /** @typedef {{path: string, file: File}} Chosen a file, or a folder, whose path ends with a slash */
 /** @typedef {{id: string, file: File, replace: boolean}} Upload */
@@ -20,11 +21,12 @@ const RATE_WINDOW_MS = 10_000;
 
 /** The batches that run, or whose result is shown. The newest is first. @type {Batch[]} */
 let batches = [];
-/** @type {unknown} */
-let reminder = nothing;
+/** @type {import("./unfinished.js").Unfinished[]} */
+let unfinished = [];
+let isReminding = false;
 
 const isRunning = () => batches.some((batch) => !batch.isOver);
-const draw = () => render([batches.map((batch) => batch.view()), isRunning() ? nothing : reminder], area("uploads"));
+const draw = () => render([batches.map((batch) => batch.view()), isReminding ? reminder() : nothing], area("uploads"));
 
 addEventListener("beforeunload", (event) => {
   if (isRunning()) event.preventDefault();
@@ -122,6 +124,7 @@ async function sendOne(upload, batch) {
   /** @type {import("./transfer.js").Transfer} */
   const transfer = {
     ...upload,
+    wasBegun: unfinished.some(({ id }) => id === upload.id),
     signal: batch.stop.signal,
     advance: (stored, sent) => {
       state.stored = stored;
@@ -147,7 +150,7 @@ async function sendAll(uploads, unchanged = 0) {
   const batch = new Batch(uploads, unchanged);
   const { signal } = batch.stop;
   batches.unshift(batch);
-  reminder = nothing;
+  isReminding = false;
   clearNotice();
   draw();
   const timer = setInterval(draw, 250);
@@ -175,10 +178,10 @@ export async function upload(chosen, folder) {
   if (credentials.link) {
     // Such a link cannot create folders, so their names become part of the names of the files.
     const files = chosen.filter(({ path }) => !isFolder(path));
-    await sendAll(files.map(({ path, file }) => ({ id: path.replaceAll("/", " - "), file, replace: false })));
+    await sendAll(files.map(({ path, file }) => ({ id: idOfPath(path).replaceAll("/", " - "), file, replace: false })));
     return;
   }
-  const all = chosen.map(({ path, file }) => ({ id: folder + path, file }));
+  const all = chosen.map(({ path, file }) => ({ id: folder + idOfPath(path), file }));
   const present = await whileLooking(() =>
     entriesAround(
       folder,
@@ -210,19 +213,57 @@ export function dismissSuccesses() {
   dismiss((batch) => batch.isOver && batch.left.size === 0);
 }
 
-/** Names the uploads that an earlier visit has left. */
-export function remindOfUnfinished() {
-  const left = unfinished();
-  const [first] = left;
-  const others = left.length > 1 ? ` and ${counted(left.length - 1, "other file")}` : "";
-  const text = `The upload of ${quoted(first?.[1].id ?? "")}${others} is unfinished. To continue it, upload the same ${left.length > 1 ? "files" : "file"} to the same place.`;
-  const giveUp = button("Discard", async () => {
-    for (const [key] of left) await discard(key);
-    remindOfUnfinished();
-    changed();
-  });
-  reminder = first ? html`<div class="card notice-bar"><p>${text}</p>${giveUp}</div>` : nothing;
+/** Names the uploads that were left unfinished, in any browser. */
+export async function remindOfUnfinished() {
+  if (isRunning()) return;
+  try {
+    unfinished = await allUnfinished();
+  } catch (error) {
+    // The list of files reports an outage, and the end of a sign-in.
+    if (!(error instanceof Refusal && (error.isTemporary || error.status === 401))) report(error);
+    return;
+  }
+  isReminding = !isRunning();
   draw();
+}
+
+function reminder() {
+  const listed = unfinished;
+  const [first, ...others] = listed;
+  if (!first) return nothing;
+  const subject = quoted(first.id) + (others.length ? ` and ${counted(others.length, "other file")}` : "");
+  const advice = listed.every((one) => one.is_dropped)
+    ? "It was sent through a link, and takes that link's room."
+    : `To continue it, upload the same ${others.length ? "files" : "file"} to the same place.`;
+  const giveUp = async () => {
+    for (const { upload } of listed) await discard(upload);
+    await remindOfUnfinished();
+    changed();
+  };
+  const hide = () => {
+    isReminding = false;
+    draw();
+  };
+  return html`<div class="card notice-bar">
+    <p>The upload of ${subject} is unfinished. ${advice}
+      <small>It holds space until you discard it, and may still be running elsewhere.</small></p>
+    ${button("Discard", giveUp)} ${iconButton("close", "Dismiss", hide)}
+  </div>`;
+}
+
+/**
+ * Throws if this page is uploading into one of these folders, which would then exist again under its old name. Returns a warning
+ * if another page may be doing so.
+ * @param {string[]} folders
+ */
+export async function checkNoUploadsInto(folders) {
+  if (!folders.length) return "";
+  const coming = batches.filter((batch) => !batch.isOver).flatMap((batch) => [...batch.left]);
+  const busy = folders.find((folder) => coming.some(({ id }) => id.startsWith(folder)));
+  if (busy) throw new Error(`Files are still being uploaded into ${quoted(busy)}. Wait for the upload, or cancel it.`);
+  const begun = await unfinishedBelow(commonFolder(folders));
+  const other = folders.find((folder) => begun.some(({ id }) => id.startsWith(folder)));
+  return other ? `An upload into ${quoted(other)} is unfinished. If it continues, that folder will appear again.` : "";
 }
 
 /** @param {FileSystemEntry} entry @param {string} parent @param {Chosen[]} found */
@@ -270,10 +311,14 @@ export function picker(target, webkitdirectory) {
     const input = /** @type {HTMLInputElement} */ (event.target);
     const chosen = [...(input.files ?? [])].map((file) => ({ path: file.webkitRelativePath || file.name, file }));
     input.value = "";
-    upload(chosen, target()).catch(report);
+    // Without an entry of its own, a folder would vanish with its last file.
+    const folders = new Set(chosen.flatMap(({ path }) => [...stepsTo(path)].filter(isFolder)));
+    const entries = [...folders].map((path) => ({ path, file: new File([], "") }));
+    upload([...entries, ...chosen], target()).catch(report);
   };
   return elementOf(html`<input type="file" multiple hidden ?webkitdirectory=${webkitdirectory} @change=${send} />`);
 }
 
 /** @param {HTMLElement} input */
-export const uploadButton = (input) => button([icon("upload"), "Upload files"], () => input.click(), "primary with-icon");
+export const uploadButton = (input) =>
+  button([icon("upload"), "Upload files"], () => input.click(), "primary with-icon");

@@ -1,10 +1,10 @@
 // A dialog with the preview of one file, and with ways to the next and the previous one.
 
+import { Dialog } from "./dialogs.js";
 import { count, escaped, size } from "./format.js";
+import { html, nothing } from "./html.js";
 import { nameOf } from "./names.js";
 import { iconButton, time } from "./parts.js";
-import { Dialog } from "./dialogs.js";
-import { html, nothing } from "./html.js";
 import { showPreview } from "./previews.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
