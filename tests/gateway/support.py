@@ -4,7 +4,7 @@ import socket
 import uuid
 from dataclasses import dataclass
 from pathlib import Path
-from urllib.parse import quote, urlsplit
+from urllib.parse import parse_qs, quote, urlsplit
 
 import boto3
 import pytest
@@ -87,6 +87,12 @@ class User:
         name = f"ana-{uuid.uuid4().hex[:4]}"
         created = network.command("token", "create", name, "--role=client", f"--prefix={name}/")
         return cls(gateway.http, f"{name}/", created["token"])
+
+    @classmethod
+    def added(cls, network, gateway, name, *options):
+        """Returns a stored user, where `new` returns only a token with a prefix."""
+        link = network.run("coordinator", "user", "add", name, *options, *network.operator).strip()
+        return cls(gateway.http, f"{name}/", parse_qs(urlsplit(link).fragment)["token"][0])
 
     @property
     def link(self):

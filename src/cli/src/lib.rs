@@ -32,6 +32,7 @@ pub mod table;
 #[cfg(test)]
 mod tests;
 mod token;
+mod user;
 pub mod values;
 mod watch;
 mod why;
@@ -77,6 +78,7 @@ pub enum Command {
     Cluster(ClusterCommand),
     Watch(WatchCommand),
     Cert(CertCommand),
+    User(user::UserCommand),
     Token(TokenCommand),
     Key(key::KeyCommand),
 }
@@ -171,6 +173,9 @@ async fn execute(command: Command, streams: Streams<'_>) -> Result<(), CliError>
             action.run(&mut Session::new(&client, streams)?).await
         }
         Command::Deletions(DeletionsCommand { client, action }) => {
+            action.run(&mut Session::new(&client, streams)?).await
+        }
+        Command::User(user::UserCommand { client, action }) => {
             action.run(&mut Session::new(&client, streams)?).await
         }
         Command::Token(TokenCommand { client, action }) => {

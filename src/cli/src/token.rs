@@ -16,7 +16,7 @@ use crate::list;
 use crate::output::Format;
 use crate::session::Session;
 use crate::table::{self, Align};
-use crate::values;
+use crate::{user, values};
 
 /// Create, list and revoke tokens, which identify clients without a certificate
 #[derive(Debug, Args)]
@@ -151,7 +151,8 @@ async fn sign_in(valid_for: Duration, session: &mut Session<'_>) -> Result<(), C
     let endpoint = response.url().to_owned();
     let created = response.read()?;
     let link = |page: &str| format!("{}/#token={}", page.trim_end_matches('/'), created.token);
-    session.output.text(&(display::text(&link(&endpoint)) + "\n"))?;
+    let page = user::status_page(&caller, &endpoint);
+    session.output.text(&(display::text(&link(&page)) + "\n"))?;
     if !caller.file_manager_url.is_empty() {
         let note = format!("for the file manager: {}", link(&caller.file_manager_url));
         session.output.note(&display::escaped(&note));
