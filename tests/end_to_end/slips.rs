@@ -1,6 +1,5 @@
 //! Requests with a mistake grant and destroy no more than they ask for.
 
-
 use serde_json::json;
 use tempfile::TempDir;
 use zephyrfs_tests::{TestNode, run_to_end};

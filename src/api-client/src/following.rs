@@ -1,6 +1,6 @@
 //! Follows the replicas of a cluster as they come and go.
 //!
-//! Internal: this serves `store` and `gateway`, and any release may change it.
+//! Internal: this serves our own programs, and any release may change it.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use zephyrfs_tls::from_pem;
 use zephyrfs_tls::succession::Offer;
 
 use crate::NodeClient;
+pub use crate::replicas::read_directory;
 
 /// Number of addresses that are remembered although the cluster no longer lists them. Instances on PostgreSQL leave the list
 /// when they stop, and any of them may be the first to return.
@@ -268,20 +269,25 @@ impl AddressBook {
 impl Survey {
     /// Returns the certificates of the directory.
     pub fn offer(&self) -> Offer {
-        let Directory {
-            authorities,
-            intermediates,
-            replicas,
-            ..
-        } = &self.directory;
-        Offer {
-            authorities: from_pem(&authorities.concat()),
-            intermediates: from_pem(&intermediates.concat()),
-            servers: replicas
-                .iter()
-                .flat_map(|replica| from_pem(&replica.certificate))
-                .collect(),
-        }
+        offer_in(&self.directory)
+    }
+}
+
+/// Returns the certificates in a directory.
+pub fn offer_in(directory: &Directory) -> Offer {
+    let Directory {
+        authorities,
+        intermediates,
+        replicas,
+        ..
+    } = directory;
+    Offer {
+        authorities: from_pem(&authorities.concat()),
+        intermediates: from_pem(&intermediates.concat()),
+        servers: replicas
+            .iter()
+            .flat_map(|replica| from_pem(&replica.certificate))
+            .collect(),
     }
 }
 

@@ -158,22 +158,36 @@ impl Replicas {
             Err(error) => tracing::warn!(%error, "The addresses of the replicas cannot be used"),
         }
     }
+}
 
-    async fn read_directory(&self, url: &str) -> Result<Directory, Box<dyn std::error::Error + Send + Sync>> {
-        let request = self
-            .for_directory
-            .get(format!("{url}/directory"))
-            .timeout(TIMEOUT);
-        let mut response = request.send().await?.error_for_status()?;
-        let mut body = Vec::new();
-        while let Some(part) = response.chunk().await? {
-            body.extend_from_slice(&part);
-            if body.len() > MAX_DIRECTORY_BYTES {
-                return Err("the directory is too large".into());
-            }
+/// Reads the directory of the replica at a REST endpoint, without credentials.
+///
+/// # Errors
+/// The reason, for the user.
+pub async fn read_directory(url: &str, user_agent: &str, tls: ClientConfig) -> Result<Directory, String> {
+    let access = Access { tls, token: None };
+    let client =
+        http_client(user_agent, TIMEOUT, Duration::ZERO, &access).map_err(|error| error.to_string())?;
+    fetch_directory(&client, url).await.map_err(|error| {
+        let causes = std::iter::successors(Some(&*error as &dyn std::error::Error), |error| error.source());
+        causes.last().map(ToString::to_string).unwrap_or_default()
+    })
+}
+
+async fn fetch_directory(
+    client: &reqwest::Client,
+    url: &str,
+) -> Result<Directory, Box<dyn std::error::Error + Send + Sync>> {
+    let request = client.get(format!("{url}/directory")).timeout(TIMEOUT);
+    let mut response = request.send().await?.error_for_status()?;
+    let mut body = Vec::new();
+    while let Some(part) = response.chunk().await? {
+        body.extend_from_slice(&part);
+        if body.len() > MAX_DIRECTORY_BYTES {
+            return Err("the directory is too large".into());
         }
-        Ok(serde_json::from_slice(&body)?)
     }
+    Ok(serde_json::from_slice(&body)?)
 }
 
 impl Prober for Replicas {
@@ -182,7 +196,7 @@ impl Prober for Replicas {
     }
 
     async fn ask(&self, url: &str) -> Option<Directory> {
-        let read = self.read_directory(url).await;
+        let read = fetch_directory(&self.for_directory, url).await;
         read.inspect_err(|error| tracing::debug!(url, %error, "No directory at this address"))
             .ok()
     }

@@ -46,6 +46,16 @@ pub struct ClientArgs {
 }
 
 impl ClientArgs {
+    /// Returns options that choose only the format.
+    pub(crate) fn with_output(output: Option<Format>) -> Self {
+        Self {
+            endpoint: None,
+            output,
+            timeout: None,
+            credentials: CredentialArgs::default(),
+        }
+    }
+
     /// Creates the client that these options describe.
     ///
     /// # Errors
@@ -67,6 +77,8 @@ impl ClientArgs {
         Ok(Target {
             endpoint: endpoint.map_err(|error| CliError::Local(error.to_string()))?,
             credentials: self.credentials.clone(),
+            folder: None,
+            is_saved: false,
         })
     }
 
@@ -82,9 +94,23 @@ impl ClientArgs {
 pub(crate) struct Target {
     pub(crate) endpoint: Endpoints,
     pub(crate) credentials: CredentialArgs,
+    /// The folder of the user who has signed in, with its final slash.
+    pub(crate) folder: Option<String>,
+    /// It is a saved login, so its CA file is ours to update.
+    pub(crate) is_saved: bool,
 }
 
 impl Target {
+    /// Puts a path into the user's folder, unless it begins with that folder or with a slash.
+    pub(crate) fn complete(&self, path: &mut String) {
+        if let Some(folder) = &self.folder
+            && !path.starts_with('/')
+            && !format!("{path}/").starts_with(folder)
+        {
+            path.insert_str(0, folder);
+        }
+    }
+
     pub(crate) fn connect(&self) -> Result<Client, CliError> {
         let local = |error: TlsError| CliError::Local(error.to_string());
         let credentials = self.credentials.read().map_err(local)?;

@@ -151,6 +151,10 @@ fn describe_unavailable(attempts: &str, cause: Option<Cause>) -> String {
 }
 
 impl CliError {
+    pub(crate) fn local(error: impl std::fmt::Display) -> Self {
+        Self::Local(error.to_string())
+    }
+
     /// Converts the error of a command that makes many writes. It chooses a key for each, and does not accept --idempotency-key.
     pub(crate) fn of_transfer(error: ClientError) -> Self {
         match error {

@@ -20,6 +20,7 @@ mod invite;
 mod key;
 mod list;
 pub mod login;
+mod mirror;
 mod node;
 pub mod output;
 mod policy;
@@ -49,7 +50,7 @@ use exit::CliError;
 use file::FileCommand;
 use fsck::FsckCommand;
 use node::NodeCommand;
-use output::Streams;
+use output::{Output, Streams};
 use policy::PolicyCommand;
 use repair::RepairCommand;
 use session::Session;
@@ -81,6 +82,10 @@ pub enum Command {
     User(user::UserCommand),
     Token(TokenCommand),
     Key(key::KeyCommand),
+    Login(login::LoginCommand),
+    /// Revoke this machine's credential, and delete the saved login
+    Logout,
+    Mirror(mirror::MirrorCommand),
 }
 
 impl Command {
@@ -90,6 +95,7 @@ impl Command {
         let is_transfer = match &self {
             Self::File(command) => command.action.is_transfer(),
             Self::Key(command) => command.is_transfer(),
+            Self::Mirror(command) => command.is_transfer(),
             _ => false,
         };
         let invalid_setting = if is_transfer {
@@ -197,6 +203,9 @@ async fn execute(command: Command, streams: Streams<'_>) -> Result<(), CliError>
             command.run(&mut session).await
         }
         Command::Key(command) => command.run(streams).await,
+        Command::Login(command) => command.run(&mut Output::new(streams, None)).await,
+        Command::Logout => login::logout(&mut Output::new(streams, None)).await,
+        Command::Mirror(command) => command.run(streams).await,
         Command::Cert(command) => cert::run(command, streams).await,
     }
 }

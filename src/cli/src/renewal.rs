@@ -56,10 +56,6 @@ fn joined(certificates: &[Vec<u8>]) -> String {
     certificates.iter().map(|der| to_pem(der)).collect()
 }
 
-fn local(error: impl std::fmt::Display) -> CliError {
-    CliError::Local(error.to_string())
-}
-
 /// Renews the CAs, and the certificates that `is_wanted` selects. Returns the names of the changed files.
 ///
 /// # Errors
@@ -77,12 +73,16 @@ pub(crate) fn renew(
     let chain = dir.join(format!("{ENDORSEMENTS}.crt"));
     let mut endorsements = String::new();
     if chain.exists() {
-        endorsements = joined(&read_certificates(&chain).map_err(local)?);
+        endorsements = joined(&read_certificates(&chain).map_err(CliError::local)?);
     }
 
     let mut changes = Vec::new();
-    for entry in fs::read_dir(dir).map_err(local)? {
-        let name = entry.map_err(local)?.file_name().to_string_lossy().into_owned();
+    for entry in fs::read_dir(dir).map_err(CliError::local)? {
+        let name = entry
+            .map_err(CliError::local)?
+            .file_name()
+            .to_string_lossy()
+            .into_owned();
         let path = dir.join(&name);
         if path.extension() != Some("crt".as_ref()) {
             continue;

@@ -12,6 +12,7 @@ use zephyrfs_tls::Validity;
 use crate::arguments::{ClientArgs, Target, USER_AGENT};
 use crate::display::{escaped, utc};
 use crate::exit::CliError;
+use crate::login::trust;
 use crate::output::{Output, Streams};
 
 /// Maximum time to wait for a response.
@@ -36,7 +37,15 @@ impl<'w> Session<'w> {
     /// # Errors
     /// As [`ClientArgs::connect`].
     pub fn new(args: &ClientArgs, streams: Streams<'w>) -> Result<Self, CliError> {
-        let target = args.target()?;
+        Self::with_target(args.target()?, args, streams)
+    }
+
+    /// Like [`Self::new`], but ignores the endpoint and the credentials in `args`.
+    pub(crate) fn with_target(
+        target: Target,
+        args: &ClientArgs,
+        streams: Streams<'w>,
+    ) -> Result<Self, CliError> {
         let client = Arc::new(target.connect()?);
         let mut output = Output::new(streams, args.output);
         if let Some(warning) = target.credentials.cert_file.as_deref().and_then(expiry_warning) {
@@ -49,6 +58,36 @@ impl<'w> Session<'w> {
             chosen_timeout: args.timeout,
             output,
         })
+    }
+
+    /// Continues with other credentials.
+    pub(crate) fn switch_to(&mut self, target: Target) -> Result<(), CliError> {
+        self.client = Arc::new(target.connect()?);
+        self.args = target;
+        Ok(())
+    }
+
+    /// Runs a command. Meanwhile, a saved login learns of new and of retired CAs.
+    pub(crate) async fn following_ca<T>(&mut self, command: impl AsyncFnOnce(&mut Self) -> T) -> T {
+        let Some(file) = self
+            .args
+            .credentials
+            .ca_file
+            .clone()
+            .filter(|_| self.args.is_saved)
+        else {
+            return command(self).await;
+        };
+        let endpoints = self.args.endpoint.clone();
+        let (result, followed) = tokio::join!(command(self), trust::follow(&endpoints, &file));
+        match followed {
+            // The command reports an outage itself, and the next one asks again.
+            Ok(()) | Err(CliError::Unavailable { .. }) => {}
+            Err(error) => self
+                .output
+                .note(&format!("cannot update the CAs of your login: {error}")),
+        }
+        result
     }
 
     /// Returns the client for single requests, with the current timeout.

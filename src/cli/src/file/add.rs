@@ -28,7 +28,7 @@ pub(crate) struct AddArgs {
     path: PathBuf,
     /// File id [default: BLAKE3 hash of the content]
     #[arg(long, value_parser = values::id)]
-    id: Option<String>,
+    pub(super) id: Option<String>,
     /// File name [default: name of the local file]
     #[arg(long)]
     name: Option<String>,

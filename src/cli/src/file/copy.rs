@@ -17,7 +17,7 @@ pub(crate) struct CopyArgs {
     pub(super) source: String,
     /// Its new id. If only this ends with a slash, such as archive/, the source keeps its name in that folder
     #[arg(value_parser = stored_path)]
-    target: String,
+    pub(super) target: String,
     /// The source may be a folder; repeat the command to complete an interrupted one
     #[arg(short, long)]
     recursive: bool,

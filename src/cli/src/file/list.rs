@@ -4,7 +4,7 @@ use clap::Args;
 use zephyrfs_client::{ListOptions, Listing, Moment};
 use zephyrfs_proto::coordinator::{DeletedFile, FileSummary, UploadSummary};
 
-use crate::arguments::ListArgs;
+use crate::arguments::{ListArgs, Target};
 use crate::exit::CliError;
 use crate::session::Session;
 use crate::table::{self, Align};
@@ -13,7 +13,7 @@ use crate::{display, list, values};
 /// Options of `file list`.
 #[derive(Debug, Args)]
 pub(crate) struct FileListArgs {
-    /// Folder or id prefix; / for the top folder [default: all files, without folders and links]
+    /// Folder or id prefix; / for the top folder [default: your own folder after `coordinator login`, or else all files, without folders and links]
     #[arg(value_parser = values::prefix)]
     pub(super) prefix: Option<String>,
     /// List everything below the prefix instead of summarizing its folders
@@ -36,6 +36,18 @@ pub(crate) struct FileListArgs {
     no_sizes: bool,
     #[command(flatten)]
     list: ListArgs,
+}
+
+impl FileListArgs {
+    /// Makes the list begin in the folder of the user who has signed in.
+    pub(super) fn complete(&mut self, target: &Target) {
+        if self.prefix.is_none() {
+            self.prefix.clone_from(&target.folder);
+        }
+        if let Some(id) = &mut self.start_after {
+            target.complete(id);
+        }
+    }
 }
 
 pub(super) async fn run(args: FileListArgs, session: &mut Session<'_>) -> Result<(), CliError> {

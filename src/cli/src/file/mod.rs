@@ -10,6 +10,7 @@ mod producer;
 mod purge;
 pub(crate) mod report;
 pub(crate) mod rotate;
+mod schedule;
 pub(crate) mod transfer;
 
 use std::collections::BTreeMap;
@@ -20,7 +21,7 @@ use zephyrfs_client::{Moment, Outcome, RestoreOptions};
 use zephyrfs_proto::coordinator::AbortUploadRequest;
 use zephyrfs_proto::rest::{GetFileInfoResponse, Success};
 
-use crate::arguments::{ClientArgs, WriteArgs};
+use crate::arguments::{ClientArgs, Target, WriteArgs};
 use crate::display;
 use crate::exit::CliError;
 use crate::session::Session;
@@ -142,13 +143,37 @@ impl FileAction {
     /// # Errors
     /// Any [`CliError`].
     pub(crate) async fn run(mut self, session: &mut Session<'_>) -> Result<(), CliError> {
+        self.complete_paths(&session.args);
+        session
+            .following_ca(async |session| Box::pin(self.execute(session)).await)
+            .await
+    }
+
+    /// Makes stored paths relative to the folder of the user who has signed in.
+    fn complete_paths(&mut self, target: &Target) {
+        match self {
+            Self::Put(args) => args.complete(target),
+            Self::List(args) => args.complete(target),
+            Self::Move(args) | Self::Copy(args) => target.complete(&mut args.target),
+            Self::Add(add::AddArgs { id: Some(id), .. }) => target.complete(id),
+            _ => {}
+        }
+        if let Some(path) = self.stored_path() {
+            target.complete(path);
+        }
+    }
+
+    async fn execute(mut self, session: &mut Session<'_>) -> Result<(), CliError> {
         if let Some(path) = self.stored_path() {
             session.resolve(path).await?;
         }
         match self {
             Self::Move(args) => copy::run(args, true, session).await,
             Self::Copy(args) => copy::run(args, false, session).await,
-            Self::Put(args) => transfer::put(args, session).await,
+            Self::Put(args) => match args.every {
+                Some(every) if !args.dry_run => schedule::put(args, every, session).await,
+                _ => transfer::put(args, session).await,
+            },
             Self::Get(args) => transfer::get(args, session).await,
             Self::Add(args) => add::run(args, session).await,
             Self::Show { id } => session.show(session.api().file_info(&id), render_file).await,

@@ -15,8 +15,10 @@ use zephyrfs_runtime::size::parse_rate;
 
 use super::input::Input;
 use super::{exclude_file, report};
+use crate::arguments::Target;
 use crate::exit::CliError;
 use crate::key::KeyArgs;
+use crate::mirror::Period;
 use crate::session::Session;
 use crate::{display, question, values};
 
@@ -31,65 +33,68 @@ const MAX_UNUSED_SHOWN: usize = 10;
 pub(crate) struct PutArgs {
     /// Local files or folders; - for standard input. With --run, a program and its arguments
     #[arg(required = true, value_name = "PATH")]
-    paths: Vec<PathBuf>,
+    pub(super) paths: Vec<PathBuf>,
     /// Run the command after --, and store its output only if it succeeds: --id db.sql --run -- pg_dump mydb
     #[arg(long, conflicts_with_all = ["exclude", "exclude_from", "delete"])]
-    run: bool,
+    pub(super) run: bool,
     /// File id [default: a hash of the content]; for a folder, the id prefix of its files [default: its name]
     #[arg(long, value_parser = values::id)]
-    id: Option<String>,
-    /// Destination folder, such as docs/; the paths keep their names. For a single path, a value without the slash is its id
+    pub(super) id: Option<String>,
+    /// Destination folder, such as docs/; the paths keep their names. For a single path, a value without the slash is its id [default: your own folder after `coordinator login`]
     #[arg(long, value_name = "FOLDER", value_parser = stored_path, conflicts_with = "id")]
-    to: Option<String>,
+    pub(super) to: Option<String>,
     /// Exclude paths that match a pattern, such as '*.tmp', cache/ or /notes.txt; can be repeated
     #[arg(long, value_name = "PATTERN")]
-    exclude: Vec<String>,
+    pub(super) exclude: Vec<String>,
     /// Read patterns for --exclude from a file, one on each line; # starts a comment line. Can be repeated
     #[arg(long, value_name = "FILE")]
-    exclude_from: Vec<PathBuf>,
+    pub(super) exclude_from: Vec<PathBuf>,
     /// Mirror folders: delete stored files that are not in them. Never deletes excluded files, and deletes nothing after a failure
     #[arg(long)]
-    delete: bool,
+    pub(super) delete: bool,
+    /// Repeat this for one folder on a schedule; needs `coordinator login`. --max-delete and the --allow options apply only to the first run
+    #[arg(long, value_name = "PERIOD", conflicts_with = "run")]
+    pub(super) every: Option<Period>,
     /// Confirm up to this many deletions, and change nothing if there are more [default: keep the files of subfolders that have become empty, and delete most of a folder only after asking on a terminal]
     #[arg(long, value_name = "N", requires = "delete")]
-    max_delete: Option<usize>,
+    pub(super) max_delete: Option<usize>,
     /// Read all local files, even those that look unchanged, and have the nodes read their copies
     #[arg(long)]
-    verify: bool,
+    pub(super) verify: bool,
     #[command(flatten)]
-    keys: KeyArgs,
+    pub(super) keys: KeyArgs,
     /// Let empty standard input, or empty output of --run, replace a file that has content
     #[arg(long)]
-    allow_empty: bool,
+    pub(super) allow_empty: bool,
     /// Without --encryption-key, also replace files that have such a key, or store others beside them
     #[arg(long)]
-    allow_unencrypted: bool,
+    pub(super) allow_unencrypted: bool,
     /// Store files even among some that need a key which this command lacks
     #[arg(long)]
-    allow_other_key: bool,
+    pub(super) allow_other_key: bool,
     /// Store public files even if the stored folder has their content only in private ones
     #[arg(long)]
-    allow_weaker_policy: bool,
+    pub(super) allow_weaker_policy: bool,
     /// Media type to store with each file, such as image/png
     #[arg(long, value_name = "TYPE")]
-    content_type: Option<String>,
+    pub(super) content_type: Option<String>,
     /// Value to store with each file; can be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = named_value)]
-    metadata: Vec<(String, String)>,
+    pub(super) metadata: Vec<(String, String)>,
     /// Change nothing, and show what would happen
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
     /// Number of nodes that must have each chunk before its file appears. The coordinator completes the other copies [default:
     /// 2, or 1 if a policy asks for one copy]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=10))]
-    durability: Option<u8>,
+    pub(super) durability: Option<u8>,
     /// Size of each chunk except the last, at most 1GiB [default: 4MiB, or more for very large files]
     #[arg(long, value_name = "SIZE", value_parser = chunk_size)]
-    chunk_size: Option<ByteSize>,
+    pub(super) chunk_size: Option<ByteSize>,
     /// End chunks where the content has a certain pattern, so that a changed file sends little more than its changes.
     /// --chunk-size then limits the largest chunk
     #[arg(long)]
-    content_defined_chunks: bool,
+    pub(super) content_defined_chunks: bool,
     /// Send each chunk once, and have the nodes forward it to each other: always, never, or auto if this machine's uplink is
     /// slower than theirs
     #[arg(
@@ -98,13 +103,21 @@ pub(crate) struct PutArgs {
         env = "COORDINATOR_FORWARDING",
         default_value = "auto"
     )]
-    forwarding: Forwarding,
+    pub(super) forwarding: Forwarding,
     /// Maximum rate at which to send, such as 500kB/s or 4Mbit/s [default: no limit]
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
-    limit_rate: Option<u64>,
+    pub(super) limit_rate: Option<u64>,
 }
 
 impl PutArgs {
+    /// Makes the destination relative to the folder of the user who has signed in.
+    pub(super) fn complete(&mut self, target: &Target) {
+        match self.id.as_mut().or(self.to.as_mut()) {
+            Some(path) => target.complete(path),
+            None => self.to.clone_from(&target.folder),
+        }
+    }
+
     /// Returns the origin of the content, if that is a single stream.
     fn input(&self) -> Option<Input<'_>> {
         if self.run {
@@ -121,7 +134,7 @@ impl PutArgs {
         self.id.as_deref().or(self.to.as_deref())
     }
 
-    fn exclusions(&self, session: &mut Session<'_>) -> Result<Exclusions, CliError> {
+    pub(super) fn exclusions(&self, session: &mut Session<'_>) -> Result<Exclusions, CliError> {
         let standard = PathBuf::from(STANDARD);
         if self.paths.contains(&standard) && self.exclude_from.contains(&standard) {
             return Err(CliError::Local(
@@ -194,9 +207,9 @@ pub(crate) struct GetArgs {
     /// Read this version, from `file list --deleted`, without restoring it
     #[arg(long, value_parser = values::id, conflicts_with = "at")]
     version: Option<String>,
-    /// Local file, folder, pipe or device; - for standard output. In an existing folder, the file keeps its name
+    /// Local file, folder, pipe or device; - for standard output. In an existing folder, the file keeps its name [default: its name, in the current folder]
     #[arg(long, value_name = "PATH")]
-    to: PathBuf,
+    to: Option<PathBuf>,
     /// Overwrite local files whose content differs, even if this command does not name them; in a folder, also change modes
     #[arg(long)]
     overwrite: bool,
@@ -224,7 +237,8 @@ struct Written {
     size: u64,
 }
 
-pub(super) async fn put(mut args: PutArgs, session: &mut Session<'_>) -> Result<(), CliError> {
+/// Replaces the destination by the id that it means.
+pub(super) async fn resolve(args: &mut PutArgs, session: &mut Session<'_>) -> Result<(), CliError> {
     if let Some(to) = &mut args.to {
         session.resolve_target(to).await?;
     }
@@ -232,7 +246,11 @@ pub(super) async fn put(mut args: PutArgs, session: &mut Session<'_>) -> Result<
         session.has_twin(id, id).await?;
         session.respell(id).await?;
     }
+    Ok(())
+}
 
+pub(crate) async fn put(mut args: PutArgs, session: &mut Session<'_>) -> Result<(), CliError> {
+    resolve(&mut args, session).await?;
     let exclusions = args.exclusions(session)?;
     let (id, mut report) = match args.input() {
         Some(input) => put_input(input, &args, session).await?,
@@ -376,7 +394,7 @@ pub(super) fn confirm_deletion(folder: &str, doomed: usize, stored: usize) -> bo
 }
 
 /// Finds the local files, and gives them their ids.
-async fn find(args: &PutArgs, exclusions: &Exclusions) -> Result<LocalFiles, CliError> {
+pub(super) async fn find(args: &PutArgs, exclusions: &Exclusions) -> Result<LocalFiles, CliError> {
     let is_single = args.paths.len() == 1;
     if args.id.is_some() && !is_single {
         return Err(CliError::Local(
@@ -426,7 +444,7 @@ async fn find(args: &PutArgs, exclusions: &Exclusions) -> Result<LocalFiles, Cli
 }
 
 /// Quotes a name for a shell.
-pub(super) fn quoted(name: &str) -> String {
+pub(crate) fn quoted(name: &str) -> String {
     let name = if name.starts_with('-') {
         format!("./{name}")
     } else {
@@ -441,17 +459,33 @@ pub(super) fn quoted(name: &str) -> String {
     format!("'{}'", name.replace('\'', "'\\''"))
 }
 
+/// Returns the destination of a `file get` without --to. The user has not named it, so it replaces no file.
+fn default_destination(id: &str, overwrite: bool) -> Result<PathBuf, CliError> {
+    let Some(name) = Path::new(id).file_name() else {
+        return Err(CliError::local("name the destination with --to"));
+    };
+    let path = Path::new(".").join(name);
+    if !overwrite && !path.is_dir() && path.symlink_metadata().is_ok() {
+        return Err(ClientError::Exists(path).into());
+    }
+    Ok(path)
+}
+
 pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), CliError> {
+    let destination = match args.to {
+        Some(to) => to,
+        None => default_destination(&args.id, args.overwrite)?,
+    };
     let options = GetOptions {
         overwrite: args.overwrite,
         opaque_id: args.opaque_id,
     };
-    let to = if args.to == Path::new(STANDARD) {
+    let to = if destination == Path::new(STANDARD) {
         Path::new("/dev/stdout")
     } else {
-        &args.to
+        &destination
     };
-    args.keys.protect(&args.to)?;
+    args.keys.protect(&destination)?;
     let moment = args.at.or(args.version.map(Moment::Version));
     let read = async |files: Files| {
         let mut files = files
@@ -459,7 +493,7 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
             .with_zone(args.zone)
             .with_rate_limit(args.limit_rate);
         // The bar would overwrite the content on a terminal, or the output of the next program.
-        if args.to == Path::new(STANDARD) {
+        if destination == Path::new(STANDARD) {
             files = files.with_progress(|_, _| {});
         }
         match &moment {
@@ -474,7 +508,7 @@ pub(super) async fn get(args: GetArgs, session: &mut Session<'_>) -> Result<(), 
         }
         // The reader has seen enough, as `head` does.
         Err(ClientError::Io { source, .. })
-            if source.kind() == io::ErrorKind::BrokenPipe && to != args.to =>
+            if source.kind() == io::ErrorKind::BrokenPipe && to != destination =>
         {
             return Err(source.into());
         }

@@ -85,6 +85,10 @@ pub(crate) struct KeyArgs {
 }
 
 impl KeyArgs {
+    pub(crate) fn paths(&self) -> &[PathBuf] {
+        &self.encryption_key
+    }
+
     /// Refuses to write over a key in use, which may be its only copy.
     pub(crate) fn protect(&self, target: &Path) -> Result<(), CliError> {
         if target.canonicalize().is_ok_and(|target| {

@@ -62,7 +62,7 @@ struct Record {
 }
 
 /// Returns the folder for this user's settings, or `None` if the user has no home directory.
-fn config_directory() -> Option<PathBuf> {
+pub(crate) fn config_directory() -> Option<PathBuf> {
     let directory = |name| {
         env::var_os(name)
             .map(PathBuf::from)
@@ -72,6 +72,12 @@ fn config_directory() -> Option<PathBuf> {
     Some(base.join("zephyrfs"))
 }
 
+/// Like [`config_directory`], for commands that write to it.
+pub(crate) fn required_config_directory() -> Result<PathBuf, CliError> {
+    config_directory()
+        .ok_or_else(|| CliError::local("there is no place for the login; set HOME or XDG_CONFIG_HOME"))
+}
+
 impl Login {
     /// Makes this the login of the user who runs the program, in place of an earlier one. Returns its folder,
     /// `$XDG_CONFIG_HOME/zephyrfs` or `~/.config/zephyrfs`. Only that user can read it.
@@ -79,9 +85,7 @@ impl Login {
     /// # Errors
     /// `Local` if the user has no home directory, or a file cannot be written.
     pub fn save(&self) -> Result<PathBuf, CliError> {
-        let directory = config_directory().ok_or_else(|| {
-            CliError::Local("there is no place for the login; set HOME or XDG_CONFIG_HOME".to_owned())
-        })?;
+        let directory = required_config_directory()?;
         self.save_in(&directory)?;
         Ok(directory)
     }
@@ -166,7 +170,7 @@ impl SavedLogin {
             credentials,
             has_ca,
             has_token,
-            ..
+            folder,
         } = &self.record;
         let file = |name: &str| self.directory.join(credentials).join(name);
         let endpoint = endpoints.join(",").parse::<Endpoints>();
@@ -178,7 +182,24 @@ impl SavedLogin {
                 key_file: (!has_token).then(|| file(KEY)),
                 token_file: has_token.then(|| file(TOKEN)),
             },
+            folder: folder.clone(),
+            is_saved: true,
         })
+    }
+
+    pub(crate) const fn has_certificate(&self) -> bool {
+        !self.record.has_token
+    }
+
+    pub(crate) fn token(&self) -> Result<String, CliError> {
+        let path = self.directory.join(&self.record.credentials).join(TOKEN);
+        text::read_file(&path).map_err(|error| unusable(&self.directory, &error))
+    }
+
+    pub(crate) fn delete(&self) -> Result<(), CliError> {
+        fs::remove_file(self.directory.join(RECORD))
+            .and_then(|()| remove_credentials(&self.directory, None))
+            .map_err(|error| cannot_write(&self.directory, &error))
     }
 }
 

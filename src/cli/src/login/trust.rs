@@ -1,0 +1,68 @@
+//! The CAs of a login. They come from the cluster's directory.
+
+use std::path::Path;
+
+use zephyrfs_client::following::{offer_in, read_directory};
+use zephyrfs_client::{ClientFiles, Endpoints};
+use zephyrfs_tls::succession::{Offer, Trust, key_id};
+use zephyrfs_tls::{ClientConfig, alpn, read_certificates, to_pem, unverified, write_whole};
+
+use crate::arguments::USER_AGENT;
+use crate::cert::cannot_write;
+use crate::display;
+use crate::exit::CliError;
+
+const PROTOCOL: &str = "http/1.1";
+
+/// Returns the CA with the key that a link names, in PEM format. The server is not verified yet, so nothing secret is sent, and
+/// nothing else in its answer counts.
+pub(super) async fn find(endpoints: &Endpoints, wanted: &str) -> Result<String, CliError> {
+    let mut tls = unverified().map_err(CliError::local)?;
+    // A hub may not have its public certificate yet.
+    tls.alpn_protocols = vec![PROTOCOL.into(), alpn::CLUSTER_CA.into()];
+    let offer = ask(endpoints, &tls).await?;
+    let found = offer.authorities.iter().find(|ca| key_id(ca) == wanted);
+    found.map(|ca| to_pem(ca)).ok_or_else(|| {
+        CliError::Rejected(
+            "the server does not have the CA that the link names, so it did not get your token. Either the link is incomplete, \
+             or the cluster has replaced its CA, or another server has answered; ask the operator for a new link"
+                .to_owned(),
+        )
+    })
+}
+
+/// Adds the successors of the CAs in a file, and removes those that the cluster has retired.
+///
+/// # Errors
+/// `Unavailable` if no replica answers; `Local` if the file cannot be used.
+pub(crate) async fn follow(endpoints: &Endpoints, file: &Path) -> Result<(), CliError> {
+    let files = ClientFiles {
+        ca: Some(file.to_owned()),
+        identity: None,
+    };
+    let offer = ask(endpoints, &files.config(PROTOCOL).map_err(CliError::local)?).await?;
+    let old = Trust {
+        listed: read_certificates(file).map_err(CliError::local)?,
+        pinned: Vec::new(),
+    };
+    let new = old.after(&offer);
+    if new == old {
+        return Ok(());
+    }
+    let content: String = new.all().iter().map(|ca| to_pem(ca)).collect();
+    write_whole(file, &content, 0o600).map_err(|error| cannot_write(file, &error))
+}
+
+async fn ask(endpoints: &Endpoints, tls: &ClientConfig) -> Result<Offer, CliError> {
+    let mut attempts = Vec::new();
+    for url in endpoints.urls() {
+        match read_directory(&url, USER_AGENT, tls.clone()).await {
+            Ok(directory) => return Ok(offer_in(&directory)),
+            Err(reason) => attempts.push(format!("{url}: {reason}")),
+        }
+    }
+    Err(CliError::Unavailable {
+        attempts: display::escaped(&attempts.join("; ")),
+        cause: None,
+    })
+}
