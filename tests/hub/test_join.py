@@ -1,8 +1,11 @@
 """`store join` under a real systemd."""
 
 import json
+import re
 import shlex
 import shutil
+import subprocess
+from contextlib import contextmanager
 from datetime import timedelta
 
 import pytest
@@ -43,7 +46,9 @@ def mount_new_disk(home, path):
 
 
 def mount_again(home, path):
-    home.run(f"sudo mkdir -p {shlex.quote(path)}; sudo mount --bind {shlex.quote(f'/srv/disks{path}')} {shlex.quote(path)}")
+    home.run(
+        f"sudo mkdir -p {shlex.quote(path)}; sudo mount --bind {shlex.quote(f'/srv/disks{path}')} {shlex.quote(path)}"
+    )
 
 
 def status(home):
@@ -114,7 +119,7 @@ def test_program_from_the_archive_uses_the_disks_of_a_desktop(cluster, home):
     (home.home / "store").unlink()
 
     home.run(f"sudo umount {shlex.quote(disk)}")
-    wait_for(lambda: home.attempt("systemctl is-active zephyrfs-store").stdout.strip() == "inactive")
+    wait_for(lambda: home.run("systemctl show --value --property=SubState zephyrfs-store") == "auto-restart\n")
     mount_again(home, disk)
     wait_until_it_stores(home)
 
@@ -141,3 +146,39 @@ def test_each_failure_has_its_reason_and_exit_code(cluster, home):
     home.machine.site.forward(home.machine, 9000)
     wait_for(lambda: home.attempt(join), lambda result: result.returncode == 2 and "was revoked" in result.stderr)
     assert "reachable directly" in home.run(f"sudo store join {invite(cluster, 'ben')} /mnt/disk")
+
+
+@pytest.fixture
+def exfat_device(tmp_path):
+    image = tmp_path / "exfat.img"
+    subprocess.run(["truncate", "--size=4G", image], check=True)
+    subprocess.run(["mkfs.exfat", "--cluster-size=4K", image], check=True, capture_output=True)
+    device = subprocess.check_output(["losetup", "--find", "--show", image], text=True).strip()
+    yield device
+    subprocess.run(["losetup", "--detach", device], check=True)
+
+
+@contextmanager
+def booted_with_exfat(home, device, options):
+    path = home.root / "mnt/disk"
+    path.mkdir(exist_ok=True)
+    subprocess.run(["mount.exfat-fuse", "-o", options, device, path], check=True)
+    try:
+        home.boot()
+        yield
+    finally:
+        home.cut_power()
+        subprocess.run(["umount", path], check=True)
+
+
+def test_exfat_works_with_the_mount_options_that_the_command_names(world, cluster, exfat_device):
+    home = world.add_home("home")
+    join = f"sudo store join {invite(cluster, 'ben')} /mnt/disk"
+    with booted_with_exfat(home, exfat_device, "umask=022"):
+        home.install("store")
+        refused = home.attempt(join)
+        options = re.search(r"with the options (\S+)", refused.stderr)
+        assert refused.returncode == 1 and options, refused.stderr
+        home.shut_down()
+    with booted_with_exfat(home, exfat_device, f"umask=022,{options[1]}"):
+        assert "The node is reachable" in home.run(join)

@@ -15,6 +15,20 @@ const PACKAGED_PROGRAM: &str = "/usr/bin/store";
 
 const HEADER: &str = "# Written by `store join`.\n";
 
+/// A template whose instances are named after mount units. Binding the service itself would stop it for good.
+const WATCHER: &str = "zephyrfs-store-mount";
+const WATCHER_UNIT: &str = "\
+[Unit]
+Description=Restart the ZephyrFS storage node when its disk is unmounted
+BindsTo=%i
+After=%i
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStop=-systemctl try-restart --no-block zephyrfs-store.service
+";
+
 /// `ProtectHome=` hides the first list from the service, and `PrivateTmp=` the second.
 const HOMES: [&str; 3] = ["/home", "/root", "/run/user"];
 const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
@@ -51,8 +65,9 @@ pub(super) fn install(program: &Path, disk: &Disk) -> Result<(), SetupError> {
         settings::FILE
     );
     systemd.write(&format!("{UNIT}.d/join.conf"), &common)?;
+    systemd.write(&format!("{WATCHER}@.service"), &format!("{HEADER}{WATCHER_UNIT}"))?;
     systemd.write(&drop_in_of(&disk.directory), &access_to(disk)?)?;
-    systemd.systemctl(&["reenable", UNIT])?;
+    systemd.systemctl(&["enable", UNIT])?;
     systemd.systemctl(&["daemon-reload"])?;
     Ok(())
 }
@@ -84,10 +99,10 @@ fn access_to(disk: &Disk) -> Result<String, SetupError> {
             "{HEADER}[Unit]\nWants={mount}\nAfter={mount}\n\n[Service]\nReadWritePaths=-{writable}\n"
         ));
     };
-    // The service sees only the folder as it was at its start, so it starts and stops with the mount.
-    let mut content = format!("{HEADER}[Service]\n{opening}BindPaths={directory}\n");
+    // The service sees the folder as it was at its start. Without the disk, it fails, and systemd tries again.
+    let mut content = format!("{HEADER}[Service]\n{opening}BindPaths={directory}\nRestartSec=15s\n");
     if !is_system_disk {
-        content += &format!("\n[Unit]\nBindsTo={mount}\nAfter={mount}\n\n[Install]\nWantedBy={mount}\n");
+        content += &format!("\n[Unit]\nAfter={mount}\nWants={WATCHER}@{mount}.service\n");
     }
     Ok(content)
 }
