@@ -1,5 +1,6 @@
 """Users with several credentials, on a secure cluster."""
 
+import contextlib
 import subprocess
 import uuid
 from urllib.parse import parse_qs, urlsplit
@@ -8,9 +9,18 @@ import pytest
 import requests
 from support import BINARIES, MIB, User, refused, s3_client
 
+from lib.deployment import deployed
 from lib.launcher import wait_for
+from lib.postgres import Postgres
 
-pytestmark = pytest.mark.secure
+
+@pytest.fixture(scope="module", params=["raft", "postgres"])
+def network(request):
+    with contextlib.ExitStack() as stack:
+        settings = []
+        if request.param == "postgres":
+            settings = ["database.type=postgres", f"database.url={Postgres(stack, 'fsync=off').url()}"]
+        yield stack.enter_context(deployed(BINARIES, *settings, is_secure=True))
 
 
 def attempt(network, *arguments):

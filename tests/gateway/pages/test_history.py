@@ -113,17 +113,3 @@ def test_pages_are_read_past_empty_ones_and_never_in_a_circle(page, gateway):
 
     assert read(([], "1"), (["a"], "2"), ([], "3"), ([], "4"), (["b"], "")) == ["a", "b"]
     assert "refers to itself" in read((["a"], "1"), ([], "1"))
-
-
-def test_operator_is_warned_of_files_behind_pages_of_folders(page, network, user):
-    # Without files, a page of these is empty.
-    for number in range(101):
-        user.put(f"left/{number}/", b"")
-    user.put("left/secret.txt")
-    page.get(network.run("coordinator", "token", "sign-in", *network.operator).strip())
-    page.press("People", "Add a user…")
-    page.fill("Name", "Ben")
-    page.fill("Folder", f"{user.folder}left")
-    page.fill("Address of the file manager", user.url)
-    page.press("Add the user")
-    page.shows("It has files already")

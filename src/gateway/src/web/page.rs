@@ -24,6 +24,7 @@ static PAGE: Page = Page {
         "batches.js",
         "changes.js",
         "clashes.js",
+        "devices.js",
         "dialogs.js",
         "downloads.js",
         "dragging.js",

@@ -44,6 +44,7 @@ static PAGE: Page = Page {
         "views/replicas.js",
         "views/sign_in.js",
         "views/summary.js",
+        "views/users.js",
     ),
 };
 

@@ -1,17 +1,19 @@
 // The user: signing in and out, rights and quota.
 
-import { credentials, firstItem, post, read } from "./api.js";
-import { choose, Dialog } from "./dialogs.js";
+import { credentials, firstItem, read } from "./api.js";
+import { choose } from "./dialogs.js";
 import { escaped, size } from "./format.js";
 import { html, nothing } from "./html.js";
 import { childOf } from "./names.js";
-import { area, button, copyable, field, guarded, redraw, time } from "./parts.js";
+import { area, button, field, guarded, redraw, time } from "./parts.js";
 
 const TOKEN = "token";
 const MAX_TOKEN_FILE = 100_000;
 
 export const account = {
   name: "",
+  /** Null for a token that belongs to no user. @type {{folder: string, manages_credentials: boolean} | null} */
+  user: null,
   /** Starts of the ids that the user may read. @type {string[]} */
   readable: [],
   /** @type {string[]} */
@@ -130,7 +132,7 @@ export async function findToken() {
   const offered = fragment.get("token");
   if (offered !== null) {
     // It must not stay in the address, which people copy.
-    fragment.delete("token");
+    for (const name of ["token", "ca", "api"]) fragment.delete(name);
     history.replaceState(null, "", `${location.pathname}#${fragment}`);
     const token = tokenIn(offered) || "incomplete";
     if (token === known || (await agreesToSwitch(known))) localStorage.setItem(TOKEN, token);
@@ -152,6 +154,8 @@ async function agreesToSwitch(known) {
 
 export function signOut() {
   localStorage.clear();
+  // On a hub, the status page has this origin too, and keeps its token there.
+  sessionStorage.clear();
   location.assign(".");
 }
 
@@ -180,13 +184,4 @@ export function showSignIn(problem) {
   </form>`;
   redraw(form, area("content"));
   input("password").focus();
-}
-
-export async function showAccessKey() {
-  const key = await post("access-key", {});
-  const content = html`
-    <p>Backup programs and other S3 clients sign in with this key. It has your rights, so keep it secret.</p>
-    ${field("Access key id", copyable("Access key id", key.access_key_id))}
-    ${field("Secret", copyable("Secret", key.secret_access_key))}`;
-  return new Dialog("S3 key", content);
 }

@@ -9,13 +9,13 @@ import {
   loadAccount,
   ownSubfolders,
   quotaMeter,
-  showAccessKey,
   showSignIn,
   signOut,
 } from "./account.js";
 import { actionsFor, canMove, folderActions } from "./actions.js";
 import { credentials, hasStatus } from "./api.js";
 import { moveInto } from "./changes.js";
+import { showAccessKey, showDevices } from "./devices.js";
 import { closeDialogs, menu } from "./dialogs.js";
 import { watchDragging } from "./dragging.js";
 import { count, escaped, names } from "./format.js";
@@ -137,7 +137,12 @@ function userTools() {
 function footer() {
   // The status page has nothing for a user who is limited to some folders.
   return html`${canRead("") ? html`<a href="status">Network status</a>` : nothing}
-    ${credentials.token && account.has_access_keys ? button("S3 key", showAccessKey, "plain") : nothing}`;
+    ${keysButton()}`;
+}
+
+function keysButton() {
+  if (account.user?.manages_credentials) return button("Devices and keys", showDevices, "plain");
+  return credentials.token && account.has_access_keys ? button("S3 key", showAccessKey, "plain") : nothing;
 }
 
 /** @param {string} at */

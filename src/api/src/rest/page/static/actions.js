@@ -1,6 +1,6 @@
 // Changes that an operator can make: the same requests as those of the command line.
 
-import { counted, parseMaintenance } from "./format.js";
+import { parseMaintenance } from "./format.js";
 
 /**
  * @typedef {object} Action
@@ -111,15 +111,13 @@ const REVOCATIONS = {
   node: "The node is cut off at once, and repair replaces its copies. To keep them until then, drain it first.",
 };
 
-/** @param {import("./types.d.ts").TokenRecord} token @param {number} [others] tokens with the same name @returns {Action} */
-export const revoke = ({ id, name, role, node_id }, others = 0) => ({
-  title:
-    role === "invitation" ? "Revoke this invitation?" : `Revoke ${others ? "one sign-in" : "the access"} of ${name}?`,
+/** @param {import("./types.d.ts").TokenRecord} token @returns {Action} */
+export const revoke = ({ id, name, role, node_id }) => ({
+  title: role === "invitation" ? "Revoke this invitation?" : `Revoke the access of ${name}?`,
   button: "Revoke",
   effects: [
     REVOCATIONS[role] ??
-      "This sign-in ends within seconds, and so do the links and the S3 key that were made with it. The files stay.",
-    ...(others ? [`${name} keeps access through ${counted(others, "other sign-in")}. To end it, revoke all.`] : []),
+      "This token ends within seconds, and so do the links and the S3 key that were made with it. The files stay.",
     "This cannot be undone.",
   ],
   command: `coordinator token revoke ${quoted(id)}`,

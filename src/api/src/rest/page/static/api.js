@@ -97,7 +97,7 @@ export async function readVersion() {
  * @typedef {object} Write
  * @property {"POST" | "DELETE"} method
  * @property {string[]} path
- * @property {Record<string, number | boolean>} [query]
+ * @property {Record<string, string | number | boolean>} [query]
  * @property {object} [body]
  * @property {string} [key] idempotency key
  */

@@ -35,7 +35,7 @@ export const details = {
   matches: undefined,
   /** @type {FileList | undefined} */
   files: undefined,
-  /** @type {{tokens: import("./types.d.ts").TokenRecord[], policies: import("./types.d.ts").FilePolicy[]} | undefined} */
+  /** @type {{users: import("./types.d.ts").UserRecord[], tokens: import("./types.d.ts").TokenRecord[], policies: import("./types.d.ts").FilePolicy[]} | undefined} */
   settings: undefined,
   isChecking: false,
   error: "",
@@ -132,8 +132,9 @@ async function checkFiles(health) {
 
 /** @param {string} topic `people` or `policies` */
 async function settings(topic) {
-  const tokens = topic === "people" ? await itemsOf((page_token) => readNewest(["tokens"], { page_token })) : [];
-  return { tokens, policies: (await readNewest(["policies"])).items };
+  /** @param {string} name */
+  const list = async (name) => (topic === "people" ? itemsOf((page_token) => readNewest([name], { page_token })) : []);
+  return { users: await list("users"), tokens: await list("tokens"), policies: (await readNewest(["policies"])).items };
 }
 
 /** @param {string} id */

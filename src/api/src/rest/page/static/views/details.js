@@ -42,7 +42,7 @@ export function panel() {
     </header>
     <div role="status">${isLoading ? html`<p class="empty">Loading…</p>` : nothing}</div>
     ${error ? html`<p class="error" role="alert">${error}</p>` : nothing}
-    ${settings ? (isPeople ? people(settings.tokens, settings.policies) : policies(settings.policies)) : nothing}
+    ${settings ? (isPeople ? people(settings) : policies(settings.policies)) : nothing}
     ${matches ? results(matches) : nothing}
     ${files ? fileList(subject.id, files) : nothing}
     ${why ? html`<p class="summary">${withCode(escaped(why.summary))}</p>` : nothing}

@@ -5,16 +5,14 @@ import { badge } from "../controls.js";
 import { ago, counted } from "../format.js";
 import { html, nothing } from "../html.js";
 import { problems } from "../problems.js";
-import { OLD, serverNow, state, update } from "../state.js";
+import { OLD, state, update } from "../state.js";
 import { events } from "./events.js";
 import { nodes } from "./nodes.js";
 import { readOnlyNote, withCode } from "./parts.js";
 import { deletions, drains, repair } from "./repair.js";
 import { replicas } from "./replicas.js";
-import { signOut } from "./sign_in.js";
+import { openFileManager, signOut } from "./sign_in.js";
 import { summary } from "./summary.js";
-
-const DAY = 24 * 60 * 60 * 1000;
 
 export function page() {
   return html`${header()}
@@ -46,19 +44,6 @@ function header() {
     </form>
     ${token.get() ? html`<button type="button" @click=${signOut}>Sign out</button>` : nothing}
   </header>`;
-}
-
-/**
- * Takes a short sign-in along. The file manager keeps tokens beyond the tab, so it gets no lasting one. The token is not in the
- * link itself, because operators copy that for their users.
- * @param {MouseEvent} event
- */
-function openFileManager(event) {
-  const { caller } = state;
-  const endsSoon = (caller?.expires_at ?? Infinity) * 1000 - serverNow() <= DAY;
-  if (!caller || !endsSoon || !token.get()?.startsWith("zfs_") || event.ctrlKey || event.metaKey) return;
-  event.preventDefault();
-  location.assign(`${caller.file_manager_url.replace(/\/$/, "")}/#token=${token.get()}`);
 }
 
 function navigation() {

@@ -1,199 +1,98 @@
-// The people who use the network and the volunteers who store for it: adding, inviting and revoking.
+// The users of the network, the volunteers who store for it, and other tokens.
 
 import { revoke } from "../actions.js";
-import { change, read } from "../api.js";
-import { counted, duration, escaped, moment, names, size } from "../format.js";
+import { change, readNewest } from "../api.js";
+import { counted, escaped, moment } from "../format.js";
 import { html, nothing } from "../html.js";
-import { itemsOf } from "../paging.js";
 import { state } from "../state.js";
-import { formButton, InvalidInput, parseFolder, parseSize, secret } from "./form.js";
+import { formButton, InvalidInput, secret } from "./form.js";
 import { actionButton, detailsLink } from "./parts.js";
-import { consequences, editFolder, startOf } from "./policies.js";
+import { userList } from "./users.js";
 
-/**
- * @typedef {import("../types.d.ts").TokenRecord} Token
- * @typedef {import("../types.d.ts").FilePolicy} Policy
- * @typedef {import("./form.js").Step} Step
- * @typedef {{name: string, role: string, prefixes: string[]}} Person
- */
-
-const FILE_MANAGER = "zephyrfs-file-manager";
+/** @typedef {import("../types.d.ts").TokenRecord} Token */
 
 /** @type {Record<string, string>} */
 const RIGHTS = { client: "Read and write", viewer: "Only read", operator: "Operator" };
 
-/** The field for the address of the file manager, unless it is configured. @returns {import("./form.js").Field[]} */
-function addressField() {
-  if (state.caller?.file_manager_url) return [];
-  const value = localStorage.getItem(FILE_MANAGER) ?? "";
-  const hint =
-    "As people reach it, such as https://files.example. The setting http.file_manager_url replaces this field.";
-  return [{ name: "address", label: "Address of the file manager", value, hint, isRequired: true }];
+/** An invitation for an existing node would let another machine take its place. @param {string} name @param {Token[]} machines */
+async function requireFree(name, machines) {
+  if (!name) throw new InvalidInput("The node needs a name.");
+  if (machines.some(({ role, node_id }) => role === "invitation" && node_id === name))
+    throw new InvalidInput("There is an invitation for this name already. Revoke it first, or choose another name.");
+  const { items } = await readNewest(["nodes"], { id: name });
+  if (items.length || machines.some(({ node_id }) => node_id === name))
+    throw new InvalidInput(
+      "A node has this name already. Choose another; a node that has lost its credentials needs coordinator node invite --node.",
+    );
 }
 
-/** @param {string} typed */
-function fileManager(typed) {
-  const url = URL.parse(state.caller?.file_manager_url || typed);
-  if (!url || !["http:", "https:"].includes(url.protocol))
-    throw new InvalidInput("The address must start with https:// or http://.");
-  if (typed) localStorage.setItem(FILE_MANAGER, typed);
-  return url.origin + url.pathname.replace(/\/$/, "");
-}
-
-/** @param {Person} person @param {string} address @returns {Promise<Step>} */
-async function createLink({ name, role, prefixes }, address) {
-  const { token } = await change({ method: "POST", path: ["tokens"], body: { name, role, prefixes } });
-  return {
-    title: `Send this link to ${name}`,
-    content: html`${secret("Sign-in link", `${address}/#token=${token}`)}
-      <p class="note">It is shown only now. Whoever has it can sign in as this person until you revoke it, so send it privately.</p>`,
-  };
-}
-
-/** Says who and what is in a folder already. @param {string} folder @param {Token[]} tokens */
-async function overlaps(folder, tokens) {
-  const isNear = (/** @type {string} */ prefix) => prefix.startsWith(folder) || folder.startsWith(prefix);
-  const others = [
-    ...new Set(tokens.filter(({ prefixes }) => prefixes.map(startOf).some(isNear)).map(({ name }) => name)),
-  ];
-  const items = await itemsOf((page_token) => read(["files"], { prefix: folder, page_token }), 1);
-  return [
-    others.length ? `This folder will be shared with ${names(others)}.` : "",
-    items.length ? "It has files already, which the new user will see." : "",
-  ].filter(Boolean);
-}
-
-/** A month, unless that could be shorter than what applies already. @param {Policy[]} policies */
-function suggestedRetention(policies) {
-  const isChosen =
-    policies.some(
-      ({ prefix, keep_deleted }) => keep_deleted && (keep_deleted !== "30days" || ["", "/"].includes(prefix)),
-    ) || (state.caller?.keep_deleted_seconds ?? 0) >= 30 * 86_400;
-  return isChosen ? "" : "30d";
-}
-
-/** @param {Token[]} tokens @param {Policy[]} policies @returns {Step} */
-const addUser = (tokens, policies) => ({
-  title: "Add a user",
-  button: "Add the user",
-  fields: [
-    { name: "name", label: "Name", isRequired: true },
-    { name: "folder", label: "Folder", hint: "The user sees only this folder. If it is empty, the name is used." },
-    { name: "quota", label: "Quota", hint: "Such as 10 GiB. If it is empty, no quota is set." },
-    {
-      name: "keep_deleted",
-      label: "Keep deleted files for",
-      value: suggestedRetention(policies),
-      hint: `Such as 30d. If it is empty, the policy of the folder above applies, or else ${duration(state.caller?.keep_deleted_seconds ?? 0)}.`,
-    },
-    { name: "role", label: "Rights", options: { client: "Read and write", viewer: "Only read" } },
-    ...addressField(),
-  ],
-  send: async (value) => {
-    const name = value("name");
-    if (!name) throw new InvalidInput("The user needs a name.");
-    const folder = parseFolder(value("folder") || name);
-    const quota = parseSize(value("quota"));
-    const keep_deleted = value("keep_deleted");
-    const address = fileManager(value("address"));
-    const body = { prefix: folder, ...(quota && { quota }), ...(keep_deleted && { keep_deleted }) };
-    const add = async () => {
-      // The quota comes first, so that no user is ever without it.
-      if (quota || keep_deleted) await change({ method: "POST", path: ["policies"], body });
-      return createLink({ name, role: value("role"), prefixes: [folder] }, address);
-    };
-    const warnings = await overlaps(folder, tokens);
-    if (keep_deleted) {
-      const { effect } = await change({ method: "POST", path: ["policies"], body: { ...body, dry_run: true } });
-      if (effect.needs_confirmation) warnings.push(...consequences(effect, body).map(String));
-    }
-    if (!warnings.length) return add();
-    if (quota) warnings.push(`The quota of ${size(quota)} applies to the whole folder, and replaces any that it has.`);
-    if (keep_deleted)
-      warnings.push(`All its deleted files will be kept for ${escaped(keep_deleted)}, whatever applied before.`);
-    const content = html`<ul>${warnings.map((warning) => html`<li>${warning}</li>`)}</ul>`;
-    return { title: `Give ${name} the folder ${folder}?`, content, button: "Add the user", send: add };
-  },
-});
-
-/** @param {Token} token @returns {Step} */
-const newLink = (token) => ({
-  title: `New sign-in link for ${token.name}`,
-  content: html`<p>It has the same rights, and no end date. The old link works until you revoke it, which also ends all that was shared with it.</p>`,
-  fields: addressField(),
-  button: "Create the link",
-  send: (value) => createLink(token, fileManager(value("address"))),
-});
-
-/** @returns {Step} */
-const invite = () => ({
+/** @param {Token[]} machines @returns {import("./form.js").Step} */
+const invite = (machines) => ({
   title: "Invite a volunteer",
   content: html`<p>The invitation lets one machine join as a storage node. It is valid for seven days.</p>`,
   fields: [
     {
+      name: "name",
+      label: "Name of the node",
+      hint: "Such as that of its owner. Lists and alarms use it.",
+      isRequired: true,
+    },
+    {
       name: "zone",
       label: "Zone",
-      hint: "Machines that can fail together, such as those of one home, share a zone. If it is empty, the volunteer chooses.",
+      hint: "Machines that can fail together, such as those of one home, share a zone. If it is empty, the name is used.",
     },
   ],
   button: "Create the invitation",
   send: async (value) => {
-    const { line } = await change({ method: "POST", path: ["invitations"], body: { zone: value("zone") } });
+    const name = value("name");
+    await requireFree(name, machines);
+    const body = { node_id: name, zone: value("zone") || name };
+    const { line } = await change({ method: "POST", path: ["invitations"], body });
     return {
-      title: "Send this command to the volunteer",
-      content: html`${secret("Command", `store --data zephyrfs-data --join ${line}`)}
-        <p class="note">It is shown only now. The volunteer runs it on the machine that will store the chunks.</p>`,
+      title: `Send this command to the owner of ${name}`,
+      content: html`${secret("Command", `sudo store join ${line} /mnt/disk`)}
+        <p class="note">It is shown only now. The volunteer replaces /mnt/disk with the place of the disk, and runs it on that machine.</p>`,
     };
   },
 });
 
-/** @param {Token} token */
-const validity = ({ created_at, expires_at }) =>
-  `since ${moment(created_at)}${expires_at ? `, until ${moment(expires_at)}` : ""}`;
-
-/** @param {Token} token @param {Token[]} users @param {Policy[]} policies */
-function person(token, users, policies) {
-  const namesakes = users.filter(({ name }) => name === token.name);
-  const number = namesakes.length > 1 ? `sign-in ${namesakes.indexOf(token) + 1} of ${namesakes.length}, ` : "";
-  const [folder, ...otherFolders] = token.prefixes;
-  const places = token.prefixes.map((prefix) => {
-    const policy = policies.find((one) => one.prefix === startOf(prefix) && one.quota > 0);
-    return escaped(prefix) + (policy ? ` (${size(policy.used_bytes)} of ${size(policy.quota)})` : "");
-  });
+/** @param {Token} token @param {unknown} subject */
+function tokenRow(token, subject) {
+  const { created_at, expires_at, name, node_id } = token;
   return html`<li>
-    <div><strong>${escaped(token.name)}</strong> ${RIGHTS[token.role]}: ${places.join(", ") || "all files"}<small>${number}${validity(token)}</small></div>
-    <div class="buttons">
-      ${token.role === "operator" ? nothing : formButton("New link", () => newLink(token), token.name)}
-      ${folder && !otherFolders.length ? formButton("Quota", () => editFolder(folder, policies), token.name) : nothing}
-      ${actionButton("Revoke", revoke(token, namesakes.length - 1), token.name)}
-    </div>
+    <div>${subject}<small>since ${moment(created_at)}${expires_at ? `, until ${moment(expires_at)}` : ""}</small></div>
+    ${actionButton("Revoke", revoke(token), node_id ?? name)}
   </li>`;
 }
 
 /** @param {Token} token */
 function volunteer(token) {
-  const subject =
-    token.role !== "invitation" && token.node_id
-      ? detailsLink("node", token.node_id)
-      : html`<strong>${token.role === "invitation" ? `Invitation for ${counted(token.uses_left ?? 0, "more node")}` : escaped(token.name)}</strong>`;
-  return html`<li>
-    <div>${subject}<small>${validity(token)}</small></div>
-    ${actionButton("Revoke", revoke(token), token.name)}
-  </li>`;
+  const { role, name, node_id, uses_left } = token;
+  if (role !== "invitation")
+    return tokenRow(token, node_id ? detailsLink("node", node_id) : html`<strong>${escaped(name)}</strong>`);
+  const invited = node_id ? escaped(node_id) : counted(uses_left ?? 0, "more node");
+  return tokenRow(token, html`<strong>Invitation for ${invited}</strong>`);
 }
 
-/** @param {Token[]} tokens @param {Policy[]} policies */
-export function people(tokens, policies) {
+/** @param {Token} token */
+function client(token) {
+  const places = token.prefixes.map(escaped).join(", ") || "all files";
+  return tokenRow(token, html`<strong>${escaped(token.name)}</strong> ${RIGHTS[token.role]}: ${places}`);
+}
+
+/** @param {{users: import("../types.d.ts").UserRecord[], tokens: Token[], policies: import("../types.d.ts").FilePolicy[]}} settings */
+export function people({ users, tokens, policies }) {
   const sorted = tokens.toSorted(
     (one, other) => one.name.localeCompare(other.name) || one.created_at.localeCompare(other.created_at),
   );
-  const users = sorted.filter(({ role }) => role in RIGHTS);
+  const clients = sorted.filter(({ role }) => role in RIGHTS);
   const machines = sorted.filter(({ role, uses_left }) => uses_left || ["joined node", "node"].includes(role));
   return html`
     ${state.cluster?.auth_is_off ? html`<p class="error">Authentication is off, so everybody may do everything, whatever this list says.</p>` : nothing}
-    <div class="title"><h3>Users</h3>${formButton("Add a user", () => addUser(users, policies))}</div>
-    ${users.length ? html`<ul class="records">${users.map((token) => person(token, users, policies))}</ul>` : html`<p class="empty">There are none yet.</p>`}
-    <div class="title"><h3>Volunteers</h3>${formButton("Invite a volunteer", invite)}</div>
+    ${userList(users, policies)}
+    <div class="title"><h3>Volunteers</h3>${formButton("Invite a volunteer", () => invite(machines))}</div>
     ${machines.length ? html`<ul class="records">${machines.map(volunteer)}</ul>` : html`<p class="empty">There are none yet.</p>`}
+    ${clients.length ? html`<div class="title"><h3>Other tokens</h3></div><ul class="records">${clients.map(client)}</ul>` : nothing}
     <p class="note">Clients with certificates, or with tokens of an identity provider, are not listed.</p>`;
 }

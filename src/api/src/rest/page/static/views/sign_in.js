@@ -1,8 +1,14 @@
-// The dialog that asks for a token.
+// Signing in and out.
 
-import { token } from "../api.js";
+import { ApiError, change, readNewest, token } from "../api.js";
 import { html, nothing, render } from "../html.js";
-import { state, update } from "../state.js";
+import { serverNow, state, update } from "../state.js";
+import { showStep } from "./form.js";
+
+const DAY = 24 * 60 * 60 * 1000;
+
+/** The key of the file manager's token. On a hub, both pages have one origin. */
+const FILE_MANAGER_TOKEN = "token";
 
 const dialog = /** @type {HTMLDialogElement} */ (document.getElementById("sign-in"));
 
@@ -40,10 +46,50 @@ export function signInWithLink() {
   return true;
 }
 
+/** Returns true if the token is from `coordinator token sign-in`. No program depends on such a token, so signing out revokes it. */
+function isSignIn() {
+  const { caller } = state;
+  return Boolean(caller?.is_operator && caller.name.endsWith(" in a browser") && token.get()?.startsWith("zfs_"));
+}
+
+/**
+ * Takes a short sign-in along. The file manager keeps tokens beyond the tab, so it gets no lasting one. The token is not in the
+ * link itself, because operators copy that for their users.
+ * @param {MouseEvent} event
+ */
+export function openFileManager(event) {
+  const { caller } = state;
+  const endsSoon = (caller?.expires_at ?? Infinity) * 1000 - serverNow() <= DAY;
+  if (!caller || !endsSoon || !isSignIn() || event.ctrlKey || event.metaKey) return;
+  event.preventDefault();
+  location.assign(`${caller.file_manager_url.replace(/\/$/, "")}/#token=${token.get()}`);
+}
+
 /** Forgets the token, and everything that was read with it. */
-export function signOut() {
+function forget() {
+  if (localStorage.getItem(FILE_MANAGER_TOKEN) === token.get()) localStorage.removeItem(FILE_MANAGER_TOKEN);
   token.remove();
   location.reload();
+}
+
+/** A file manager at another origin may have the token too, and only a revocation reaches it. */
+export async function signOut() {
+  try {
+    state.caller ??= await readNewest(["caller"]);
+    if (isSignIn()) await change({ method: "DELETE", path: ["tokens", token.get()?.split("_")[1] ?? ""] });
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    if (error.outcome !== "rejected") {
+      showStep({
+        title: "The sign-in could not be ended",
+        content: html`<p>${error.message}. Its link works until it expires, so also sign out of the file manager.</p>`,
+        button: "Sign out of this tab",
+        send: async () => void forget(),
+      });
+      return;
+    }
+  }
+  forget();
 }
 
 function form() {
