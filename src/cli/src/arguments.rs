@@ -11,7 +11,7 @@ use crate::output::Format;
 use crate::values;
 
 const HEADING: &str = "Coordinator";
-const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:8090";
+pub(crate) const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:8090";
 
 /// Identifies this program in requests.
 pub const USER_AGENT: &str = concat!("coordinator/", env!("CARGO_PKG_VERSION"));

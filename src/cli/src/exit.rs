@@ -4,6 +4,7 @@ use std::io;
 
 use zephyrfs_client::{Cause, ClientError, RetrySafety, StatusCode};
 
+use crate::arguments::DEFAULT_ENDPOINT;
 use crate::display::escaped;
 use crate::file::transfer::size;
 
@@ -144,6 +145,9 @@ fn describe_unavailable(attempts: &str, cause: Option<Cause>) -> String {
         Some(Cause::NodesBusy) => return format!("{attempts}; retry later, or raise --timeout"),
         Some(Cause::CertificateExpired) => {
             "renew the certificate with `coordinator cluster renew`, or correct the clocks"
+        }
+        _ if attempts.starts_with(DEFAULT_ENDPOINT) => {
+            "check --endpoint or retry. On a hub, use sudo; on another machine, sign in with `coordinator login LINK`"
         }
         _ => "check --endpoint or retry",
     };

@@ -33,7 +33,7 @@ pub(crate) struct InviteArgs {
     /// Time for which these nodes may sleep before their chunks are copied, unless their owners declare another; at most coordinator.max_away
     #[arg(long, value_name = "DURATION", value_parser = values::maintenance_duration)]
     away_for: Option<Duration>,
-    /// Instead of NAME, for a node that has lost its credentials: whoever uses the invitation becomes that node, and its earlier token ends
+    /// Instead of NAME, for a node that has lost its credentials: the machine that uses the invitation becomes that node, and its earlier token ends
     #[arg(long, value_name = "ID", value_parser = values::id, conflicts_with = "uses")]
     node: Option<String>,
     /// gRPC address at which the nodes reach a replica; can be repeated [default: those of the current replicas; without grpc.public_addresses, the hosts of --endpoint]

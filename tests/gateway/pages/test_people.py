@@ -163,5 +163,7 @@ def test_invitation_has_the_name_of_its_node(page, network):
         page.press("Close")
         page.shows(f"Invitation for {volunteer}")
     network.start("store", f"--join={command[3]}", "--data=dmitri", "--listen=127.0.0.1:0", ready="Inventory sent")
+    network.run("coordinator", "node", "invite", "emil", *network.operator)
     page.refresh()
     page.until(lambda: page.find("dmitri"), "the node")
+    page.shows("Invitation for emil")

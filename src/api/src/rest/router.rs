@@ -7,11 +7,11 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::Method;
 use axum::middleware::{from_fn, from_fn_with_state, map_request, map_request_with_state};
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tower::Layer as _;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::router::OpenApiRouter;
+use zephyrfs_server::Listener;
 use zephyrfs_server::http::{self, AllowedHosts, ServerOptions};
 use zephyrfs_service::Service;
 
@@ -117,8 +117,19 @@ impl Rest {
         self.router
     }
 
+    /// Lets a caller serve further routes on the API's connections.
+    ///
+    /// # Errors
+    /// That of `extend`.
+    pub fn extended<E>(self, extend: impl FnOnce(Router) -> Result<Router, E>) -> Result<Self, E> {
+        Ok(Self {
+            router: extend(self.router)?,
+            server: self.server,
+        })
+    }
+
     /// Serves the API until `shutdown` is cancelled and requests have finished.
-    pub async fn serve(self, listener: TcpListener, shutdown: CancellationToken) {
+    pub async fn serve(self, listener: impl Into<Listener>, shutdown: CancellationToken) {
         http::serve(listener, self.router, self.server, shutdown).await;
     }
 }

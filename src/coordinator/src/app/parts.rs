@@ -282,23 +282,20 @@ impl<'c> Parts<'c> {
             open_addresses,
             body_memory,
         );
-        let mut server = options.server.clone();
-        server.keep_alive = Some(self.checks.keep_alive());
-        let rest = Rest::new(
+        let mut rest = Rest::new(
             Arc::clone(service),
             self.checks.clone(),
             self.metrics.clone(),
             options,
         )?;
-        let router = match hub {
-            Some(hub) => hub.serve(rest.into_router(), self.probes(), &self.tasks.apis)?,
-            None => rest.into_router(),
-        };
+        if let Some(hub) = hub {
+            rest = rest.extended(|routes| hub.serve(routes, self.probes(), &self.tasks.apis))?;
+        }
         let up = self.lifecycle.listener_up("rest");
         let stop = self.tasks.apis.stop_token();
         self.tasks.apis.spawn(async move {
             let _up = up;
-            http::serve(listener, router, server, stop).await;
+            rest.serve(listener, stop).await;
         });
         Ok(())
     }

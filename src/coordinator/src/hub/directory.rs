@@ -1,6 +1,6 @@
 //! The directory of a hub: the folder of a cluster, and the choices of its operator.
 //!
-//! The service owns only the replica's folder. So whoever takes over the service gets neither the kit nor the key of the CA.
+//! The service owns only the replica's folder. So an attacker who takes over the service gets neither the kit nor the key of the CA.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;

@@ -148,7 +148,8 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
         let away_for = self.validate_away_for(&away_for)?;
         let role = Role::Invitation.as_str().to_owned();
         let new = NewToken {
-            name: role.clone(),
+            // The zone is usually the volunteer's name, which tells invitations apart.
+            name: zone.clone().unwrap_or_else(|| role.clone()),
             role,
             node_id: optional_id(&self.base.limits, "node_id", node_id)?,
             valid_for,

@@ -71,7 +71,9 @@ function volunteer(token) {
   const { role, name, node_id, uses_left } = token;
   if (role !== "invitation")
     return tokenRow(token, node_id ? detailsLink("node", node_id) : html`<strong>${escaped(name)}</strong>`);
-  const invited = node_id ? escaped(node_id) : counted(uses_left ?? 0, "more node");
+  // An invitation has the name of its zone, if it has one.
+  const owner = node_id || (name !== role && uses_left === 1 ? name : "");
+  const invited = owner ? escaped(owner) : counted(uses_left ?? 0, "more node");
   return tokenRow(token, html`<strong>Invitation for ${invited}</strong>`);
 }
 
