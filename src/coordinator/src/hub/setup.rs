@@ -100,6 +100,10 @@ impl Setup<'_> {
                 .create_hub(&host, &[], &Kit::generate()?, output)?;
             return Ok((settings, Origin::New));
         };
+        if self.is_service {
+            // After a failed recovery, `coordinator status` must not find an empty cluster.
+            start::stop_packaged_coordinator(output).await?;
+        }
         if !is_same || !command.join.is_empty() {
             directory.cluster.create_hub(&host, &command.join, &kit, output)?;
         }

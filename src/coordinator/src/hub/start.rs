@@ -238,7 +238,7 @@ pub(super) async fn is_unused(directory: &HubDirectory, host: &Host) -> bool {
 }
 
 /// A command without sudo would otherwise report on that empty cluster. One that is in use, or does not say so, stays.
-async fn stop_packaged_coordinator(output: &mut Output<'_>) -> Result<(), CliError> {
+pub(super) async fn stop_packaged_coordinator(output: &mut Output<'_>) -> Result<(), CliError> {
     let system = Manager::System;
     if system.property(PACKAGED_UNIT, "ActiveState").map_err(local)? != "active" {
         return Ok(());
