@@ -43,6 +43,8 @@ class AcmeServer:
         }
         self.process = self.host.start("pebble", ["pebble", "-config", "pebble.json"], env, cwd=self.host.directory)
         self.root = wait_for(self._fetch_root)
+        self.root_file = self.host.directory / "root.crt"
+        self.root_file.write_text(self.root)
 
     def _create_api_certificate(self):
         request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -days 3650"
@@ -63,15 +65,17 @@ class AcmeServer:
         assert status == 200, body
         return body.decode()
 
-    def browser_tls(self):
-        """Trusts only the public CA, at the real time."""
-        return ssl.create_default_context(cadata=self.root)
+    def curl(self, machine, url, *options):
+        """Returns the body of a successful response. Like a browser, it trusts only the public CA."""
+        body = machine.directory / "body"
+        body.write_bytes(b"")
+        trust = ["--cacert", self.root_file, "--capath", "/nonexistent"]
+        machine.run(["curl", "-sSf", "--output", body, *trust, *options, url], {"LD_PRELOAD": LIBRARY})
+        return body.read_bytes()
 
     def certificate_of(self, name):
         """Returns the certificate that a browser gets from a host, or None if it cannot connect or would refuse it."""
-        root_file = self.host.directory / "root.crt"
-        root_file.write_text(self.root)
-        verification = ["-CAfile", root_file, "-verify_hostname", name, "-verify_return_error"]
+        verification = ["-CAfile", self.root_file, "-verify_hostname", name, "-verify_return_error"]
         command = ["openssl", "s_client", "-connect", f"{name}:443", "-alpn", "h2,http/1.1", *verification]
         output = self.host.run(command, {"LD_PRELOAD": LIBRARY}, check=False)
         if "Verify return code: 0 (ok)" not in output or "BEGIN CERTIFICATE" not in output:

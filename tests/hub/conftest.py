@@ -11,7 +11,7 @@ from network import Internet, Server, at_home
 from support import BINARIES
 from system import PACKAGES, System
 
-LOG_LINES = 60
+LOG_LINES = 40
 WORLD = pytest.StashKey()
 
 
@@ -81,7 +81,7 @@ def pytest_runtest_makereport(item, call):
         logs = {"pebble": world.acme.process.log()}
         for system in world.systems:
             # The test's own logins fill the journal.
-            lines = system.journal("--output=short-iso").splitlines()
+            lines = system.journal("--output=short-monotonic").splitlines()
             logs[system.name] = "\n".join(line for line in lines if is_about_product(line))
         for name, log in logs.items():
             report.sections.append((name, "\n".join(log.splitlines()[-LOG_LINES:])))

@@ -135,10 +135,11 @@ class System:
         """Runs shell commands in a login session of the user, and returns the result."""
         return self._enter(["su", "--login", USER, "--command", f"set -e\n{script}"])
 
-    def run(self, script):
+    def run(self, script, is_quiet=False):
         """Like `attempt`, but the commands must succeed. Returns their standard output."""
         result = self.attempt(script)
-        print(f"{self.name}$ {script}\n{result.stderr}{result.stdout}")
+        if not is_quiet:
+            print(f"{self.name}$ {script}\n{result.stderr}{result.stdout}")
         assert result.returncode == 0, f"`{script}` failed on {self.name}:\n{result.stderr}{result.stdout}"
         return result.stdout
 
