@@ -142,6 +142,16 @@ def test_scheduled_mirror_has_its_own_credential_and_runs_when_it_is_due(laptop,
     assert "no mirror" in laptop.refusal(job)
 
 
+def test_cluster_watches_a_mirror_until_it_is_stopped(laptop, anna, cluster):
+    laptop.schedule()
+    [mirror] = cluster.call(anna.token, "GET", "mirrors").json()["items"]
+    assert (mirror["folder"], mirror["period_seconds"]) == (f"{anna.folder}Pictures/", 24 * 3600)
+    assert mirror["succeeded_at"] is not None
+
+    laptop.run("coordinator mirror stop ~/Pictures")
+    assert cluster.call(anna.token, "GET", "mirrors").json()["items"] == []
+
+
 def test_confirmation_of_the_first_run_does_not_apply_to_scheduled_ones(laptop):
     job = laptop.schedule("--max-delete 1000")
     laptop.let_a_night_pass()

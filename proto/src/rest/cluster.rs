@@ -186,7 +186,7 @@ pub struct CreateTokenRequest {
     /// Name of the client, for the audit log.
     #[schema(value_type = Id)]
     pub name: String,
-    /// Role of the client: `viewer`, `client`, `node` or `operator`.
+    /// Role of the client: `viewer`, `client`, `node`, `operator`, `gateway` or `monitor`.
     #[schema(value_type = RoleWord)]
     pub role: String,
     /// Id of the storage node that the token belongs to. If it is omitted, a token with the role `node` admits one new
@@ -228,6 +228,8 @@ pub enum RoleWord {
     Node,
     /// Does everything.
     Operator,
+    /// Reads metrics and health, without files or their names.
+    Monitor,
 }
 
 /// A new token.

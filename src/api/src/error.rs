@@ -102,6 +102,7 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
             StatusCode::GATEWAY_TIMEOUT,
             "deadline exceeded",
         ),
+        ServiceError::NoSuchItem { .. } => failure(Code::NotFound, StatusCode::NOT_FOUND, "not found"),
         ServiceError::NoSuchMember { .. } => {
             domain_error(Code::NotFound, StatusCode::NOT_FOUND, "member not found")
         }

@@ -22,6 +22,7 @@ mod list;
 pub mod login;
 mod mirror;
 mod node;
+mod notify;
 pub mod output;
 mod policy;
 pub mod question;
@@ -50,6 +51,7 @@ use exit::CliError;
 use file::FileCommand;
 use fsck::FsckCommand;
 use node::NodeCommand;
+use notify::NotifyCommand;
 use output::{Output, Streams};
 use policy::PolicyCommand;
 use repair::RepairCommand;
@@ -68,6 +70,7 @@ use why::WhyCommand;
 )]
 pub enum Command {
     Status(StatusCommand),
+    Notify(NotifyCommand),
     File(FileCommand),
     Policy(PolicyCommand),
     Fsck(FsckCommand),
@@ -162,7 +165,12 @@ pub fn run(
 
 async fn execute(command: Command, streams: Streams<'_>) -> Result<(), CliError> {
     match command {
-        Command::Status(StatusCommand { client }) => status::run(&mut Session::new(&client, streams)?).await,
+        Command::Notify(NotifyCommand { client, action }) => {
+            action.run(&mut Session::new(&client, streams)?).await
+        }
+        Command::Status(StatusCommand { client, check }) => {
+            status::run(check, &mut Session::new(&client, streams)?).await
+        }
         Command::File(FileCommand { client, action }) => {
             action.run(&mut Session::new(&client, streams)?).await
         }

@@ -19,6 +19,9 @@ use crate::table;
 pub(crate) struct StatusCommand {
     #[command(flatten)]
     pub(crate) client: ClientArgs,
+    /// Exit with code 2 if something needs attention, or if the health is not known
+    #[arg(long)]
+    pub(crate) check: bool,
 }
 
 /// Two API responses, unmodified, with the problems and the summary.
@@ -36,8 +39,8 @@ struct StatusReport {
 /// prints the cluster status and returns the error.
 ///
 /// # Errors
-/// Any [`CliError`] of a read.
-pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
+/// Any [`CliError`] of a read. With `check`, `Rejected` if something needs attention.
+pub(crate) async fn run(check: bool, session: &mut Session<'_>) -> Result<(), CliError> {
     let cluster = session.send(session.api().cluster_status()).await?;
     let network = session.send(session.api().network_stats()).await;
     let cluster_status = cluster.read()?;
@@ -63,7 +66,37 @@ pub(crate) async fn run(session: &mut Session<'_>) -> Result<(), CliError> {
         sections.push(cluster::render(&cluster_status));
         sections.join("\n")
     })?;
-    network.map(|_| ())
+    network?;
+    if check {
+        return status.check(&cluster_status.replica_problems);
+    }
+    Ok(())
+}
+
+impl StatusReport {
+    /// Fails unless all is known to be well. Notices end by themselves, so they do not count.
+    fn check(&self, of_replicas: &[Problem]) -> Result<(), CliError> {
+        let Some(of_data) = &self.problems else {
+            return Err(CliError::Rejected(
+                "the health of the files is not known".to_owned(),
+            ));
+        };
+        let problems = of_data.iter().chain(of_replicas);
+        let urgent = problems.filter(|problem| problem.severity != "notice");
+        let mut reasons: Vec<String> = urgent.map(|problem| problem.summary.clone()).collect();
+        if reasons.is_empty() {
+            let answers = self.summary.iter().flat_map(answers);
+            let bad = answers.filter(|(_, answer)| answer.grade == "bad");
+            reasons.extend(bad.map(|(question, answer)| format!("{question}: {}", answer.text)));
+        }
+        if reasons.is_empty() {
+            return Ok(());
+        }
+        let reasons = display::escaped(&reasons.join("; "));
+        Err(CliError::Rejected(format!(
+            "the cluster needs attention: {reasons}"
+        )))
+    }
 }
 
 /// Returns the sections with which the summary begins: the answers, and then what needs attention.
@@ -89,7 +122,7 @@ fn verdict(summary: Option<&DataSummary>, problems: Option<&[Problem]>) -> Vec<S
     sections
 }
 
-/// Reads the problems. Neither they nor a failure to read them changes the exit code, on which scripts rely.
+/// Reads the problems. Without --check, neither they nor a failure to read them changes the exit code, on which scripts rely.
 async fn repair_status(session: &mut Session<'_>) -> Option<RepairRecord> {
     let response = session.send(session.api().repair_status()).await;
     match response.and_then(|response| Ok(response.read()?)) {

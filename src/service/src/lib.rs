@@ -16,6 +16,7 @@ mod drains;
 mod files;
 mod health;
 mod keys;
+mod monitoring;
 mod nodes;
 mod placement;
 mod repair;
@@ -51,6 +52,7 @@ pub use health::{
     ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, RepairStatus, TaskCount, Why, WhyCopy,
 };
 pub use keys::{IssuedKey, KeyRefusal, Keys};
+pub use monitoring::Monitoring;
 pub use nodes::{
     ActiveNodesQuery, HeartbeatOutcome, NetworkStats, NetworkStatus, NetworkSummary, NodeDetails, NodeHosts,
     NodeListQuery, NodeRegistration, NodeWithRoutes, Nodes, RegisteredNode,
@@ -71,7 +73,8 @@ pub mod jobs {
     pub use crate::base::{Job, JobError, Jobs};
     pub use crate::cluster::{Housekeeping, Releases};
     pub use crate::files::{PolicyChanges, Retention};
-    pub use crate::health::{HistorySurvey, PlainSurvey, WidePrefixes};
+    pub use crate::health::{HistorySurvey, MassChanges, PlainSurvey, WidePrefixes};
+    pub use crate::monitoring::{Messages, MirrorWatch, SpaceWatch};
     pub use crate::nodes::Expiry;
     pub use crate::repair::{RepairRounds, RestartedNodes};
 }

@@ -9,12 +9,13 @@ use zephyrfs_core::units::Timestamp;
 use crate::backups::{BackupSettings, Backups, NodeBackups};
 use crate::base::{Base, IdSource, Limits, Settings};
 use crate::jobs::{
-    Expiry, HistorySurvey, Housekeeping, Jobs, PlainSurvey, PolicyChanges, Releases, RepairRounds,
-    RestartedNodes, Retention, WidePrefixes,
+    Expiry, HistorySurvey, Housekeeping, Jobs, MassChanges, Messages, MirrorWatch, PlainSurvey,
+    PolicyChanges, Releases, RepairRounds, RestartedNodes, Retention, SpaceWatch, WidePrefixes,
 };
 use crate::placement::Placer;
 use crate::{
-    Access, Cluster, Copies, DirectoryKeeper, Drains, Files, Health, Keys, Nodes, Repairer, Users, Watches,
+    Access, Cluster, Copies, DirectoryKeeper, Drains, Files, Health, Keys, Monitoring, Nodes, Repairer,
+    Users, Watches,
 };
 
 /// The coordinator's components. Each process has one instance, shared by the APIs.
@@ -33,6 +34,7 @@ pub struct Service {
     pub node_backups: Arc<NodeBackups>,
     pub directory: Arc<DirectoryKeeper>,
     pub health: Arc<Health>,
+    pub monitoring: Arc<Monitoring>,
     pub backups: Arc<Backups>,
     pub cluster: Arc<Cluster>,
 }
@@ -66,6 +68,7 @@ impl Service {
         let health = Health::new(
             &base, &access, &keys, &watch, &placement, &copies, &nodes, &files, &repair, &drains, &directory,
         );
+        let monitoring = Monitoring::new(&base, &repair, &health);
         let backups = Backups::new(&base, &repair, backup_settings);
         let cluster = Cluster::new(&base, &access, &nodes, &repair);
         Self {
@@ -82,6 +85,7 @@ impl Service {
             node_backups,
             directory,
             health,
+            monitoring,
             backups,
             cluster,
         }
@@ -97,6 +101,10 @@ impl Service {
         jobs.start(WidePrefixes::new(Arc::clone(&self.health)));
         jobs.start(HistorySurvey::new(Arc::clone(&self.health)));
         jobs.start(PlainSurvey::new(Arc::clone(&self.health)));
+        jobs.start(MassChanges::new(Arc::clone(&self.health)));
+        jobs.start(MirrorWatch::new(Arc::clone(&self.monitoring)));
+        jobs.start(SpaceWatch::new(Arc::clone(&self.monitoring)));
+        jobs.start(Messages::new(Arc::clone(&self.monitoring)));
         jobs.start(RestartedNodes::new(Arc::clone(&self.repair)));
         jobs.start(RepairRounds::new(Arc::clone(&self.repair)));
         jobs.start(Housekeeping::new(

@@ -23,6 +23,8 @@ pub enum Role {
     Operator,
     /// Only get the keys of public files, as a gateway that serves them
     Gateway,
+    /// Only read metrics and health, without files or their names
+    Monitor,
     /// Only store chunks, as a node that has joined with an invitation
     #[value(skip)]
     JoinedNode,
@@ -56,6 +58,10 @@ pub enum Permission {
     Join,
     /// Reads what may concern any file.
     ReadAll,
+    /// Reads the state of the replicas, and its own rights.
+    ReadCluster,
+    /// Reads metrics and problems. Names of files need [`Self::ReadAll`] too.
+    ReadHealth,
     /// Makes, checks and withdraws its own links of a gateway.
     Share,
     /// Gets keys that the cluster keeps. The service decides which.
@@ -101,6 +107,7 @@ impl Permission {
             | Self::UseKeys
             | Self::WatchDrain => Role::Viewer,
             Self::Join => Role::Invitation,
+            Self::ReadCluster | Self::ReadHealth => Role::Monitor,
             Self::RegisterFiles | Self::DeleteFiles => Role::Client,
             Self::ActForNode => Role::Node,
             // A node has it only for itself.
@@ -113,12 +120,13 @@ impl Permission {
 pub const GATEWAY_CREDENTIAL: &str = "gateway-credential";
 
 impl Role {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Viewer,
         Self::Client,
         Self::Node,
         Self::Operator,
         Self::Gateway,
+        Self::Monitor,
     ];
 
     /// Returns the role with this name.
@@ -134,6 +142,7 @@ impl Role {
             Self::Node => "node",
             Self::Operator => "operator",
             Self::Gateway => "gateway",
+            Self::Monitor => "monitor",
             Self::JoinedNode => "joined node",
             Self::Invitation => "invitation",
         }
@@ -159,6 +168,10 @@ impl Role {
             )
             | (Self::JoinedNode, Permission::UseNodes | Permission::ExplainChunks)
             | (Self::Invitation, Permission::Join)
+            | (
+                Self::Viewer | Self::Client | Self::Node | Self::Monitor,
+                Permission::ReadCluster | Permission::ReadHealth,
+            )
             | (Self::Viewer | Self::Client, Permission::Share | Permission::UseKeys)
             | (Self::Gateway, Permission::UseKeys)
             | (Self::Client, Permission::RegisterFiles | Permission::DeleteFiles) => Some(Extent::All),
@@ -171,6 +184,7 @@ impl Role {
                 | Self::Client
                 | Self::Node
                 | Self::Gateway
+                | Self::Monitor
                 | Self::JoinedNode
                 | Self::Invitation,
                 _,
@@ -213,7 +227,7 @@ impl Grant {
     pub fn extent(&self, permission: Permission) -> Option<Extent> {
         let is_beyond = matches!(
             permission,
-            Permission::ReadAll | Permission::ExplainChunks | Permission::WatchDrain
+            Permission::ReadAll | Permission::ReadHealth | Permission::ExplainChunks | Permission::WatchDrain
         ) && !self.prefixes.is_empty();
         self.role.extent(permission).filter(|_| !is_beyond)
     }

@@ -14,7 +14,7 @@ use zephyrfs_tests::{TestAuthority, TestNode, until};
 
 /// Names of the identities. Each has the role of its name, except the storage node `n1`, and the client `limited` to `n1`.
 /// The certificate of a gateway permits nothing.
-const IDENTITIES: [Option<&str>; 7] = [
+const IDENTITIES: [Option<&str>; 8] = [
     None,
     Some("viewer"),
     Some("client"),
@@ -22,6 +22,7 @@ const IDENTITIES: [Option<&str>; 7] = [
     Some("n1"),
     Some("operator"),
     Some("gateway"),
+    Some("monitor"),
 ];
 
 /// Longer than any response takes. Streams have no end.
@@ -33,7 +34,7 @@ pub(crate) async fn start(authority: &TestAuthority) -> TestNode {
 
 pub(super) async fn start_with(authority: &TestAuthority, settings: &[&str]) -> TestNode {
     authority.issue("server", "replica");
-    for role in ["viewer", "client", "operator", "gateway"] {
+    for role in ["viewer", "client", "operator", "gateway", "monitor"] {
         authority.issue(role, role);
     }
     authority.issue("n1", "node");
@@ -65,7 +66,9 @@ fn permitted(operation: &str) -> &'static [&'static str] {
     match operation {
         "RegisterFile" | "RegisterFiles" | "BeginUploads" | "BeginCheckedUpload" | "CommitUploads"
         | "AbortUpload" | "ComposeFile" | "ChangeFiles" => &["client", "limited", "n1", "operator"],
-        "DeleteFile" | "RestoreFile" | "RenameKeys" | "ReplaceKey" => &["client", "limited", "operator"],
+        "AnnounceMirror" | "ForgetMirror" | "DeleteFile" | "RestoreFile" | "RenameKeys" | "ReplaceKey" => {
+            &["client", "limited", "operator"]
+        }
         "RegisterNode"
         | "UnregisterNode"
         | "NodeHeartbeat"
@@ -89,10 +92,13 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "CreateCredential" | "ListCredentials" | "RevokeCredential" => {
             &["viewer", "client", "limited", "operator"]
         }
-        "ListTokens" | "ListUsers" | "GetUser" | "ListEncryptableFiles" => &["operator"],
-        "GetNetworkStatus" | "GetNetworkStats" | "GetDrainStatus" | "GetRepairStatus" | "GetDeletions"
-        | "GetDatabaseStats" | "ListTasks" | "ExplainChunk" | "WhyChunk" | "WhyNode" | "WhyTask"
-        | "CheckStop" => &["viewer", "client", "n1", "operator"],
+        "ListTokens" | "ListReceivers" | "ListUsers" | "GetUser" | "ListEncryptableFiles" => &["operator"],
+        "GetClusterStatus" | "GetCaller" => &["viewer", "client", "limited", "n1", "operator", "monitor"],
+        "GetNetworkStats" | "GetRepairStatus" => &["viewer", "client", "n1", "operator", "monitor"],
+        "GetNetworkStatus" | "GetDrainStatus" | "GetDeletions" | "GetDatabaseStats" | "ListTasks"
+        | "ExplainChunk" | "WhyChunk" | "WhyNode" | "WhyTask" | "CheckStop" => {
+            &["viewer", "client", "n1", "operator"]
+        }
         _ if reads.iter().any(|read| operation.starts_with(read)) => {
             &["viewer", "client", "limited", "n1", "operator"]
         }

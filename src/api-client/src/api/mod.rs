@@ -10,6 +10,7 @@ mod files;
 mod in_place;
 mod keys;
 mod moment;
+mod monitoring;
 mod nodes;
 mod pages;
 mod policies;

@@ -2,7 +2,7 @@
 
 use zephyrfs_tls::Permission::{
     self, ActForNode, ControlNode, DeleteFiles, ExplainChunks, Join, Nothing, Operate, Read, ReadAll,
-    RegisterFiles, Share, UseKeys, UseNodes, WatchDrain,
+    ReadCluster, ReadHealth, RegisterFiles, Share, UseKeys, UseNodes, WatchDrain,
 };
 
 /// An operation of the API.
@@ -40,7 +40,7 @@ static OPERATIONS: &[Operation] = &[
     operation("ListNodes", UseNodes),
     operation("GetChunk", UseNodes),
     operation("Watch", Read),
-    operation("GetClusterStatus", Read),
+    operation("GetClusterStatus", ReadCluster),
     operation("Why", Read),
     operation("WhyFile", Read),
     operation("CheckFiles", Read),
@@ -50,8 +50,10 @@ static OPERATIONS: &[Operation] = &[
     operation("ListFolder", Read),
     operation("GetFileVersion", Read),
     operation("ListPolicies", Read),
+    operation("ListMassChanges", Read),
+    operation("ListMirrors", Read),
     operation("IssueTickets", UseNodes),
-    operation("GetCaller", Read),
+    operation("GetCaller", ReadCluster),
 
     operation("FindFileKeys", UseKeys),
     operation("RenameKeys", DeleteFiles),
@@ -68,11 +70,11 @@ static OPERATIONS: &[Operation] = &[
     operation("RevokeCredential", Share),
 
     operation("GetNetworkStatus", ReadAll),
-    operation("GetNetworkStats", ReadAll),
+    operation("GetNetworkStats", ReadHealth),
     operation("ExplainChunk", ExplainChunks),
     operation("ListTasks", ReadAll),
     operation("GetDrainStatus", WatchDrain),
-    operation("GetRepairStatus", ReadAll),
+    operation("GetRepairStatus", ReadHealth),
     operation("GetDeletions", ReadAll),
     operation("GetDatabaseStats", ReadAll),
     operation("WhyChunk", ReadAll),
@@ -91,6 +93,8 @@ static OPERATIONS: &[Operation] = &[
     operation("ChangeFiles", RegisterFiles),
     operation("DeleteFile", DeleteFiles),
     operation("RestoreFile", DeleteFiles),
+    operation("AnnounceMirror", DeleteFiles),
+    operation("ForgetMirror", DeleteFiles),
 
     operation("RegisterNode", ActForNode),
     operation("UnregisterNode", ActForNode),
@@ -143,10 +147,14 @@ static OPERATIONS: &[Operation] = &[
     operation("RevokeToken", Operate),
     operation("RevokeCertificate", Operate),
     operation("CleanupDatabase", Operate),
+    operation("AddReceiver", Operate),
+    operation("ListReceivers", Operate),
+    operation("RemoveReceiver", Operate),
+    operation("TestReceiver", Operate),
 ];
 
 /// Metrics and the description of the gRPC API, which are no operations of the API.
-pub const RESOURCES: Operation = operation("Resources", ReadAll);
+pub const RESOURCES: Operation = operation("Resources", ReadHealth);
 
 /// Needed for what is not in the table. No role but the highest has it.
 const UNKNOWN: Operation = operation("Unknown", Operate);
@@ -172,6 +180,11 @@ impl Operation {
     /// Returns true if each call is written to the audit log.
     pub(super) fn is_administrative(self) -> bool {
         matches!(self.permission, Operate | ControlNode | Join) || self.name == "UnregisterNode"
+    }
+
+    /// Returns true if the audit log must not show the body of a call.
+    pub(crate) fn has_secret_body(self) -> bool {
+        self.name == "AddReceiver"
     }
 
     /// Returns true if the result of a call must not depend on its credentials.
@@ -201,7 +214,7 @@ impl Operation {
     pub(crate) fn is_read(self) -> bool {
         matches!(
             self.permission,
-            Read | ReadAll | UseKeys | UseNodes | ExplainChunks | WatchDrain
+            Read | ReadAll | ReadCluster | ReadHealth | UseKeys | UseNodes | ExplainChunks | WatchDrain
         ) || matches!(self.name, "GetLink" | "ListLinks" | "ListCredentials")
     }
 

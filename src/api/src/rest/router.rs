@@ -23,8 +23,9 @@ use super::memory::count_memory;
 use super::request::{declared_routes, receive, set_deadline};
 use super::response::add_leader_header;
 use super::routes::{
-    admin, batches, checks, chunks, cluster, deletions, files, folders, keys, links, network, node_states,
-    nodes, policies, public, repair, tasks, tokens, transfers, uploads, users, watch, welcome, why,
+    admin, batches, checks, chunks, cluster, deletions, files, folders, keys, links, monitoring, network,
+    node_states, nodes, policies, public, repair, tasks, tokens, transfers, uploads, users, watch, welcome,
+    why,
 };
 use super::slow::follow_request;
 use super::state::RestState;
@@ -181,6 +182,7 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .merge(tokens::routes())
         .merge(users::routes())
         .merge(links::routes())
+        .merge(monitoring::routes())
         .merge(admin::routes())
         .split_for_parts()
 }

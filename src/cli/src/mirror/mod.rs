@@ -8,6 +8,7 @@ mod run;
 mod saved;
 mod setup;
 mod timer;
+mod watch;
 
 use std::path::{Path, PathBuf};
 
@@ -184,6 +185,10 @@ async fn remove(mirror: &Mirror, output: &mut Output<'_>) -> Result<(), CliError
         output.note(&advice);
     }
     if let Some(login) = SavedLogin::in_directory(&mirror.directory)? {
+        // If the login is unusable, ending it says so.
+        if let Ok(api) = login::api_of(&login) {
+            watch::end(&mirror.settings.folder, &api, output).await;
+        }
         login::end(&login, output).await?;
     }
     mirror.delete()
@@ -199,6 +204,7 @@ async fn stop_elsewhere(name: &Path, session: &mut Session<'_>) -> Result<(), Cl
     session
         .send(session.api().revoke_credential(&credential.id))
         .await?;
+    watch::end(&credential.folder, &session.api(), &mut session.output).await;
     session.output.note(&display::escaped(&format!(
         "\"{}\" is revoked; if that machine still exists, run this command there too",
         credential.name

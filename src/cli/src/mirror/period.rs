@@ -27,6 +27,15 @@ impl Period {
         }
     }
 
+    /// Returns its duration, as the API takes it.
+    pub(super) const fn length(self) -> &'static str {
+        match self {
+            Self::Hour => "1h",
+            Self::Night => "1d",
+            Self::Week => "7d",
+        }
+    }
+
     /// Returns true unless the last successful run began in the current period. That run is in Unix seconds.
     pub(super) fn is_due(self, last_success: Option<i64>, now: &ZonedDateTime) -> Result<bool, jiff::Error> {
         let current = self.start(now)?.as_second()..=now.timestamp().as_second();

@@ -7,6 +7,7 @@ use jiff::{Timestamp, ZonedDateTime};
 use zephyrfs_client::ClientError;
 
 use super::saved::Mirror;
+use super::watch;
 use crate::display;
 use crate::exit::CliError;
 use crate::file::transfer::{self, PutArgs};
@@ -66,6 +67,7 @@ async fn wait_for_network(session: &mut Session<'_>) {
 
 async fn recorded(mirror: &Mirror, args: PutArgs, session: &mut Session<'_>) -> Result<(), CliError> {
     let began = Timestamp::now().as_second();
+    watch::announce(&mirror.settings, false, session).await;
     let result = session
         .following_ca(async |session| Box::pin(transfer::put(args, session)).await)
         .await;
@@ -73,6 +75,7 @@ async fn recorded(mirror: &Mirror, args: PutArgs, session: &mut Session<'_>) -> 
     history.error = result.as_ref().err().map(ToString::to_string);
     if result.is_ok() {
         history.last_success = Some(began);
+        watch::announce(&mirror.settings, true, session).await;
     }
     result.and(mirror.record(&history))
 }

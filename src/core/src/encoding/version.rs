@@ -62,6 +62,9 @@ impl Version {
     /// First version in which the cluster keeps keys.
     pub const CLUSTER_KEYS: Self = Self(17);
 
+    /// Named rows hold receivers of messages, scheduled mirrors, and samples of the used space.
+    pub const MONITORING: Self = Self(17);
+
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(17);
     /// The next version, which only tests support.

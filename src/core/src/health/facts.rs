@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{BackupFacts, HistoryFacts, KeyFacts};
+use super::{BackupFacts, HistoryFacts, KeyFacts, Month, WatchFacts};
 use crate::NodeMap;
 use crate::directory::Directory;
 use crate::engine::FullDisks;
@@ -20,6 +20,8 @@ const MAX_COUNT_AGE: Millis = Millis::from_seconds(30);
 pub struct Facts<'a> {
     /// Current time. The node map has its own, earlier one.
     pub now: Timestamp,
+    /// Its position in the month.
+    pub month: Month,
     /// That time is far ahead of this replica's clock.
     pub is_ahead_of_clock: bool,
     /// Settings in effect.
@@ -44,6 +46,8 @@ pub struct Facts<'a> {
     pub history: &'a HistoryFacts,
     /// The plain content in a cluster that encrypts.
     pub plain: super::PlainFacts,
+    /// Findings of the leader's watches.
+    pub watched: &'a WatchFacts,
     /// The keys that the cluster keeps.
     pub keys: &'a KeyFacts,
     /// The replicas that nodes should know.

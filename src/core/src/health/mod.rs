@@ -8,8 +8,11 @@ mod backups;
 mod directory;
 mod facts;
 mod files;
+mod forecast;
 mod history;
 mod keys;
+mod mass_changes;
+pub mod messages;
 mod nodes;
 mod plain;
 mod problem;
@@ -19,13 +22,16 @@ mod tests;
 mod text;
 mod tickets;
 mod uploads;
+mod watched;
 
 pub use answer::{Answer, Answers, Caveat, Grade};
 pub use backups::{BackupFacts, SurvivingBackup};
 pub use facts::{Counts, Facts, HealthSettings};
 pub use files::{CanRead, Doubt, MayFail};
+pub use forecast::{Month, add_space_sample, daily_growth};
 pub use history::HistoryFacts;
 pub use keys::{KeyFacts, Readiness};
+pub use mass_changes::{MassChange, Suspects, VersionSurvey, subfolder_of};
 pub use nodes::is_nearly_full;
 pub use plain::{PlainContent, PlainFacts};
 pub use problem::{Details, ExpiringCertificate, Problem, ProblemKind, Severity};
@@ -34,6 +40,7 @@ pub use text::describe_links;
 pub use text::first_names;
 pub use tickets::{condition_by_tickets, nodes_without_tickets};
 pub use uploads::{CanStore, Prospect, Space};
+pub use watched::WatchFacts;
 
 /// The health of the stored data.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,6 +69,8 @@ pub fn diagnose(facts: &Facts<'_>) -> Diagnosis {
     problems.extend(history::problems(facts, uploads.problem.as_ref()));
     problems.extend(facts.plain.problems());
     problems.extend(uploads.problem);
+    problems.extend(uploads.forecasts);
+    problems.extend(facts.watched.problems());
     problems.extend(backups::problems(facts, &backup));
     problems.extend(directory::problems(facts));
     problems.extend(keys::problem(facts.keys, facts.now));

@@ -1,13 +1,16 @@
 //! Conditions of the stored data and the storage nodes that need an operator.
 
-use super::Space;
+use serde::{Deserialize, Serialize};
+
+use super::{MassChange, Space};
 use crate::directory::NodeBehind;
 use crate::evidence::BrokenLink;
 use crate::id::NodeId;
+use crate::row::Mirror;
 use crate::units::ByteSize;
 
 /// Urgency of a problem, the highest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Severity {
     /// Data cannot be read, or is not being repaired.
     Critical,
@@ -87,6 +90,10 @@ problem_kinds! {
     NodesFull, "nodes_full", Warning;
     UploadsFail, "uploads_fail", Warning;
     SpaceLow, "space_low", Warning;
+    UploadsFailDuringSleep, "uploads_fail_during_sleep", Warning;
+    TrafficRunsOut, "traffic_runs_out", Warning;
+    SpaceRunsOut, "space_runs_out", Warning;
+    MirrorsMissed, "mirrors_missed", Warning;
     HistoryTakesSpace, "history_takes_space", Warning;
     HistoryBudgetFull, "history_budget_full", Warning;
     SharedHistoryFull, "shared_history_full", Warning;
@@ -103,6 +110,8 @@ problem_kinds! {
     NoUpgradeBackup, "no_upgrade_backup", Warning;
     NoRecoveryKey, "no_recovery_key", Warning;
     OldClients, "old_clients", Warning;
+    ReceiversFailing, "receivers_failing", Warning;
+    MassChange, "mass_change", Notice;
     EncryptionWaits, "encryption_waits", Notice;
     TooFewNodes, "too_few_nodes", Notice;
     AllNodesSleep, "all_nodes_sleep", Notice;
@@ -138,6 +147,34 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// Removes the names of files, folders and their users, for a caller that may read none.
+    pub fn hide_names(&mut self) {
+        match self.details {
+            Details::Folders(_)
+            | Details::Prefixes(_)
+            | Details::Callers(_)
+            | Details::Mirrors(_)
+            | Details::MassChanges(_) => self.details = Details::None,
+            Details::None
+            | Details::Chunks { .. }
+            | Details::Plain(_)
+            | Details::Nodes(_)
+            | Details::Behind(_)
+            | Details::NewerBackup { .. }
+            | Details::Replicas(_)
+            | Details::Keys(_)
+            | Details::Locked { .. }
+            | Details::DaysLeft(_)
+            | Details::Links(_)
+            | Details::Certificates(_)
+            | Details::Database(_)
+            | Details::Space { .. }
+            | Details::NoSpace(_)
+            | Details::NoWorkingDisk(_)
+            | Details::Receivers(_) => {}
+        }
+    }
+
     /// Creates a problem with nothing to count.
     pub(super) const fn single(kind: ProblemKind, details: Details) -> Self {
         Self {
@@ -199,7 +236,7 @@ pub enum Details {
     },
     /// Descriptions of programs that have called.
     Callers(Vec<String>),
-    /// Days until the problem ends by itself.
+    /// Days until the problem ends by itself, or until the space is used up.
     DaysLeft(u64),
     /// Nodes that keep failing to read from others, ordered by witness and cause.
     Links(Vec<BrokenLink>),
@@ -220,6 +257,12 @@ pub enum Details {
     NoSpace(Vec<NodeId>),
     /// The nodes that have no space because their disks have failed.
     NoWorkingDisk(Vec<NodeId>),
+    /// The missed mirrors.
+    Mirrors(Vec<Mirror>),
+    /// The changes, the latest first.
+    MassChanges(Vec<MassChange>),
+    /// Ids of receivers, each with the reason for its failure.
+    Receivers(Vec<(String, String)>),
 }
 
 /// A certificate that expires soon, or has expired.

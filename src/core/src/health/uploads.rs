@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Details, Facts, Grade, Problem, ProblemKind};
+use super::{Details, Facts, Grade, Problem, ProblemKind, forecast};
 use crate::NodeMap;
 use crate::command::PromoteFile;
 use crate::copies::{NodeLiveness, NodeLookup as _};
@@ -135,6 +135,8 @@ pub(super) struct UploadFindings {
     pub(super) room: BTreeMap<u32, ByteSize>,
     /// The worst problem.
     pub(super) problem: Option<Problem>,
+    /// The problems that are to come.
+    pub(super) forecasts: Vec<Problem>,
 }
 
 pub(super) fn assess(facts: &Facts<'_>) -> UploadFindings {
@@ -178,6 +180,7 @@ pub(super) fn assess(facts: &Facts<'_>) -> UploadFindings {
     UploadFindings {
         can_store,
         room: room_by_copies,
+        forecasts: forecast::problems(facts, &targets, problem.as_ref()),
         problem,
     }
 }
@@ -187,7 +190,7 @@ fn registered(nodes: &NodeMap) -> impl Iterator<Item = NodeLiveness<'_>> {
 }
 
 /// The nodes that new files can use.
-struct Targets<'a> {
+pub(super) struct Targets<'a> {
     facts: &'a Facts<'a>,
     /// Clients begin and commit uploads. Those of older nodes register a file with whatever nodes it gets.
     has_uploads: bool,
@@ -224,9 +227,14 @@ impl<'a> Targets<'a> {
 
     /// Counts the targets that meet a condition. No commit needs more than two.
     fn count_up_to_two(&self, condition: impl Fn(&NodeId) -> bool) -> usize {
+        self.count_up_to(2, condition)
+    }
+
+    /// Counts the nodes that a chunk with this many copies gets, among those that meet a condition.
+    pub(super) fn count_up_to(&self, copies: usize, condition: impl Fn(&NodeId) -> bool) -> usize {
         let is_counted = |id: &NodeId| self.is_eligible(id) && condition(id);
         let placement = self.facts.settings.placement;
-        self.facts.nodes.topology.targets(2, placement, &is_counted)
+        self.facts.nodes.topology.targets(copies, placement, &is_counted)
     }
 
     fn room(&self, wanted: u32) -> Room {
@@ -238,12 +246,17 @@ impl<'a> Targets<'a> {
             .room(wanted as usize, placement, &is_eligible)
     }
 
-    fn prospect(&self, wanted: u32, room: Room) -> Prospect {
-        let needed = if self.has_uploads {
+    /// Returns the number of copies without which a file that wants this many cannot be committed.
+    pub(super) fn needed(&self, wanted: u32) -> usize {
+        if self.has_uploads {
             PromoteFile::copies_for(0, Some(wanted)) as usize
         } else {
             1
-        };
+        }
+    }
+
+    fn prospect(&self, wanted: u32, room: Room) -> Prospect {
+        let needed = self.needed(wanted);
         let space = self.judge(room, wanted as usize, needed);
         let is_possible = space.grade() < Grade::Unknown;
         // Only a policy lowers the default of `file put`.

@@ -21,6 +21,7 @@ mod keys;
 mod knowledge;
 mod link;
 mod metadata;
+mod monitoring;
 mod named;
 mod node;
 mod packed_chunk;
@@ -62,6 +63,9 @@ pub use keys::{FolderKey, FolderKeys, HandOver, KeyNote, KeyRecord, KeyRow, Wrap
 pub use knowledge::{KeptBackup, Knowledge};
 pub use link::{DropRoom, Link, LinkOperation, LinkRow};
 pub use metadata::Metadata;
+pub use monitoring::{
+    Incident, Ledger, Mirror, MonitoringRecord, MonitoringRow, News, Phase, Receiver, ReceiverKind,
+};
 pub use named::{CertificateWarningRow, NamedRow, RecoveryRow};
 pub use node::{DesiredState, NodeRow, ObservedState};
 pub use packed_chunk::{PackedChunk, PackedCopy};

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::stored::StoredNamedRow;
-use super::{AnnouncementRow, KeyRecord, KeyRow, LinkRow, TokenRow, UserRow};
+use super::{AnnouncementRow, KeyRecord, KeyRow, LinkRow, MonitoringRow, TokenRow, UserRow};
 use crate::id::NodeId;
 use crate::units::Timestamp;
 
@@ -26,6 +26,8 @@ pub enum NamedRow {
     Keys(KeyRow),
     /// A user.
     User(UserRow),
+    /// A receiver of messages, or something that the cluster watches.
+    Monitoring(MonitoringRow),
 }
 
 /// A replica's report that a certificate expires soon.
@@ -65,6 +67,7 @@ impl NamedRow {
             Self::CertificateWarning(warning) => &warning.text,
             Self::Recovery(_) => RecoveryRow::ID,
             Self::Keys(_) => "keys",
+            Self::Monitoring(_) => "monitoring",
             Self::User(row) => &row.user.name,
         }
     }
@@ -87,6 +90,7 @@ impl NamedRow {
             Self::CertificateWarning(warning) => warning.created_at,
             Self::Recovery(recovery) => recovery.backup_at,
             Self::Keys(row) => row.written_at,
+            Self::Monitoring(row) => row.written_at,
             Self::User(row) => row.created_at,
         }
     }
@@ -97,7 +101,7 @@ impl NamedRow {
             Self::Link(row) => Some(row.expires_at),
             Self::CertificateWarning(warning) => Some(warning.expires_at),
             Self::Keys(row) => row.expires_at,
-            Self::Announcement(_) | Self::Recovery(_) | Self::User(_) => None,
+            Self::Monitoring(_) | Self::Announcement(_) | Self::Recovery(_) | Self::User(_) => None,
         }
     }
 }

@@ -2,14 +2,16 @@
 //!
 //! The golden files have the released names, so renamed types and variants are imported under those.
 
+use zephyrfs_core::health::Severity;
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::row::Row::Named as Token;
 use zephyrfs_core::row::stored::StoredDisk as DiskState;
 use zephyrfs_core::row::{
     AfterDrain, Announcement, AnnouncementRow, AppliedPolicies, Attributes, Cause, CertificateWarningRow,
     ChunkCopy, ChunkRow, ClusterRow, CopyState, DesiredState, Fate, FileKind, FileRow, Fingerprint, Form,
-    HeartbeatRow, History, KeyNote, KeyRecord, KeyRow, Link, LinkOperation, LinkRow, NamedRow, NodeStatus,
-    ObservedState, PolicyRow, PolicySettings, Provenance, Reach, RecoveryRow, ReleaseRow, RepairControl,
+    HeartbeatRow, History, Incident, KeyNote, KeyRecord, KeyRow, Ledger, Link, LinkOperation, LinkRow,
+    Mirror, MonitoringRecord, MonitoringRow, NamedRow, News, NodeStatus, ObservedState, Phase, PolicyRow,
+    PolicySettings, Provenance, Reach, Receiver, ReceiverKind, RecoveryRow, ReleaseRow, RepairControl,
     Reprieve, RequestRow, Row, Shard, Sighting, TaskKind, TaskReason, TokenKind, TokenRow, UserRow,
 };
 use zephyrfs_core::row::{Gap, Timeline};
@@ -202,6 +204,10 @@ golden!(named_rows, "named_row", NamedRow {
         expires_at: Some(time(2)),
     }),
     NamedRow::User(_) => NamedRow::User(UserRow { user: Box::new(crate::users::user()), created_at: time(1) }),
+    NamedRow::Monitoring(_) => NamedRow::Monitoring(MonitoringRow {
+        record: Box::new(MonitoringRecord::UsedSpace(Vec::new())),
+        written_at: time(1),
+    }),
 });
 
 golden!(disk_states, "disk_state", DiskState {
@@ -429,4 +435,41 @@ golden!(copies_with_further_shards, "further_shards_17", ChunkCopy {
 
 golden!(recovered_clusters, "cluster_row_16", ClusterRow {
     ClusterRow { .. } => ClusterRow { is_on_hold: true, backup_wanted_at: time(1), ..ClusterRow::default() },
+});
+
+golden!(monitoring_records, "monitoring_17", MonitoringRecord {
+    MonitoringRecord::Receiver(_) => MonitoringRecord::Receiver(Receiver {
+        kind: ReceiverKind::Monitor,
+        url: "u".to_owned(),
+        interval: Millis::new(3),
+    }),
+    MonitoringRecord::Ledger(_) => MonitoringRecord::Ledger(Ledger {
+        incidents: vec![Incident {
+            kind: "k".to_owned(),
+            subject: "s".to_owned(),
+            title: "t".to_owned(),
+            told_at: time(1),
+            quiet_time: Millis::new(2),
+            absent_since: Some(time(3)),
+            is_over: true,
+        }],
+        outbox: vec![News {
+            at: time(4),
+            phase: Phase::Ended,
+            kind: "k".to_owned(),
+            severity: Severity::Notice,
+            title: "t".to_owned(),
+            summary: "s".to_owned(),
+            advice: "a".to_owned(),
+        }],
+        dropped: 5,
+        failure: Some("f".to_owned()),
+    }),
+    MonitoringRecord::Mirror(_) => MonitoringRecord::Mirror(Mirror {
+        folder: "f/".to_owned(),
+        period: Millis::new(1),
+        announced_at: time(2),
+        succeeded_at: Some(time(3)),
+    }),
+    MonitoringRecord::UsedSpace(_) => MonitoringRecord::UsedSpace(vec![(time(1), ByteSize::new(2))]),
 });

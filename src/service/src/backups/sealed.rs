@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use zephyrfs_cipher::{EncryptionKey, FRAME, TAG};
 use zephyrfs_core::Dumper;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Announcement, KeyRecord, NamedRow, Policies, Row, TokenKind};
+use zephyrfs_core::row::{Announcement, KeyRecord, MonitoringRecord, NamedRow, Policies, Row, TokenKind};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_proto::following::BackupLabel;
 
@@ -214,6 +214,12 @@ fn is_essential(row: &Row) -> bool {
         Row::Named(_, NamedRow::Token(token)) => !matches!(token.kind, TokenKind::TicketKey),
         Row::Named(_, NamedRow::CertificateWarning(_)) => false,
         Row::Named(_, NamedRow::Keys(row)) => !matches!(*row.record, KeyRecord::Note(_)),
+        Row::Named(_, NamedRow::Monitoring(row)) => {
+            matches!(
+                *row.record,
+                MonitoringRecord::Receiver(_) | MonitoringRecord::Mirror(_)
+            )
+        }
         // The leader derives it from the size of the network.
         Row::Policy(prefix, _) => prefix != Policies::SHARED_BUDGET,
         row => matches!(row, Row::File(..) | Row::Named(..)),

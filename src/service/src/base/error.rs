@@ -277,6 +277,12 @@ pub enum ServiceError {
         /// The requested name and the existing members.
         reason: String,
     },
+    /// The cluster has no such receiver or mirror.
+    #[error("{reason}")]
+    NoSuchItem {
+        /// The item, and the command that lists them.
+        reason: String,
+    },
     /// A change of the coordinator cluster is unsafe or impossible.
     #[error("{reason}")]
     ClusterRefused {
@@ -360,6 +366,7 @@ impl ServiceError {
             | Self::UnknownOutcome { .. }
             | Self::DeadlineExceeded { .. }
             | Self::NoSuchMember { .. }
+            | Self::NoSuchItem { .. }
             | Self::ClusterRefused { .. }
             | Self::FolderInUse { .. }
             | Self::Unsupported { .. }

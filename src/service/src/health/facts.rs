@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use chrono::{DateTime, Datelike as _, Timelike as _};
 use zephyrfs_core::NodeMap;
-use zephyrfs_core::health::{BackupFacts, Counts, Diagnosis, Facts, HistoryFacts, diagnose};
+use zephyrfs_core::health::{
+    BackupFacts, Counts, Diagnosis, Facts, HistoryFacts, Month, WatchFacts, diagnose,
+};
 use zephyrfs_core::row::ClusterRow;
 use zephyrfs_core::row::capability::HOST;
+use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 
 use super::Health;
 use crate::repair::RepairStatistics;
@@ -19,6 +23,14 @@ impl Health {
         Some(self.diagnosis(&node_map, cluster.as_ref(), statistics.as_ref()))
     }
 
+    /// Returns the space that the registered nodes have last reported as used. Only the leader keeps that current.
+    pub(crate) fn used_space(&self) -> Option<ByteSize> {
+        let nodes = self.placement.latest_node_map()?;
+        let registered = nodes.nodes().filter(|node| !node.row.is_removed());
+        let beats = registered.filter_map(|node| nodes.last_beat(node.id));
+        Some(beats.fold(ByteSize::ZERO, |sum, beat| sum.plus(beat.stats.storage_used)))
+    }
+
     pub(super) fn diagnosis(
         &self,
         nodes: &NodeMap,
@@ -29,13 +41,16 @@ impl Health {
         let last_pass = statistics.and_then(|statistics| statistics.last_pass.as_ref());
         let no_policies = BTreeSet::new();
         let no_history = HistoryFacts::default();
+        let nothing_watched = WatchFacts::default();
         let scheduled = statistics
             .map(|statistics| statistics.backups)
             .unwrap_or_default();
         let known = self.directory.known();
         let is_only_replica = status.engine != "postgres" && status.members.len() <= 1;
+        let now = self.base.now();
         diagnose(&Facts {
-            now: self.base.now(),
+            now,
+            month: month_of(now),
             is_ahead_of_clock: self.base.clock_lead().is_some(),
             settings: self.base.settings().health(),
             nodes,
@@ -49,6 +64,7 @@ impl Health {
             unknown_chunks: statistics.map_or(0, |statistics| statistics.waiting_deletions),
             history: statistics.map_or(&no_history, |statistics| &statistics.history),
             plain: statistics.map(|statistics| statistics.plain).unwrap_or_default(),
+            watched: statistics.map_or(&nothing_watched, |statistics| &statistics.watched),
             full_disks: &status.full_disks,
             backups: BackupFacts {
                 are_failing: statistics.is_some_and(|statistics| statistics.backups_are_failing),
@@ -68,6 +84,17 @@ impl Health {
             replicas_differ: status.is_disputed(),
             expiring_certificates: &self.access.expiring_certificates(),
         })
+    }
+}
+
+fn month_of(now: Timestamp) -> Month {
+    let day = Millis::from_seconds(24 * 3_600);
+    let time = DateTime::from_timestamp(now.as_unix_seconds(), 0).unwrap_or_default();
+    let today = Millis::from_seconds(time.num_seconds_from_midnight().into());
+    let elapsed = day.times(time.day0()).plus(today);
+    Month {
+        elapsed,
+        left: day.times(time.num_days_in_month().into()).minus(elapsed),
     }
 }
 

@@ -3,6 +3,7 @@
 mod facts;
 mod files;
 mod history;
+mod mass_changes;
 mod neighbours;
 mod plain;
 mod summary;
@@ -25,6 +26,7 @@ use crate::watch::Watches;
 
 pub use files::FileHealth;
 pub use history::HistorySurvey;
+pub use mass_changes::MassChanges;
 pub use neighbours::WidePrefixes;
 pub use plain::PlainSurvey;
 pub use summary::{DataSummary, RepairStatus};

@@ -11,6 +11,7 @@ use zephyrfs_core::placement::usable_capacity;
 use zephyrfs_core::repair::Brake;
 use zephyrfs_core::row::RepairControl;
 use zephyrfs_core::units::{ByteSize, Millis};
+use zephyrfs_tls::Permission;
 
 use super::Health;
 use crate::base::{RequestContext, ServiceError};
@@ -99,8 +100,13 @@ impl Health {
         let statistics = self.repair.statistics();
         let control = cluster.as_ref().map(|cluster| cluster.repair).unwrap_or_default();
         let is_repairing = !node_map.is_repair_stopped(cluster.as_ref());
-        let Diagnosis { problems, answers } =
-            self.diagnosis(&node_map, cluster.as_ref(), statistics.as_ref());
+        let Diagnosis {
+            mut problems,
+            answers,
+        } = self.diagnosis(&node_map, cluster.as_ref(), statistics.as_ref());
+        if context.scope.prefixes_with(Permission::ReadAll).is_empty() {
+            problems.iter_mut().for_each(Problem::hide_names);
+        }
         let value = RepairStatus {
             summary: self.data_summary(&node_map, statistics.as_ref(), is_repairing, answers),
             brake: node_map.brake.clone().map(Arc::new),

@@ -7,7 +7,7 @@ use std::time::Instant;
 use zephyrfs_core::command::{PAGE, UpdateCluster, WriteOffNodes};
 use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::engine::{At, Freshness};
-use zephyrfs_core::health::{HistoryFacts, PlainFacts};
+use zephyrfs_core::health::{HistoryFacts, PlainFacts, WatchFacts};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, TaskClass};
 use zephyrfs_core::units::ByteSize;
@@ -103,6 +103,16 @@ impl Repairer {
 
     pub(crate) fn report_plain(&self, plain: PlainFacts) {
         self.findings.set_plain(plain);
+    }
+
+    /// Lets a watch change its part of the findings.
+    pub(crate) fn report_watched(&self, update: impl FnOnce(&mut WatchFacts)) {
+        self.findings.update_watched(update);
+    }
+
+    /// Returns the size of all versions, as this replica has last reported it.
+    pub(crate) fn history_size(&self) -> ByteSize {
+        self.findings.history_size()
     }
 
     /// Pauses, resumes or throttles repair. Returns a description of the result.

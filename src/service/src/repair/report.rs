@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use zephyrfs_core::health::{HistoryFacts, PlainFacts};
+use zephyrfs_core::health::{HistoryFacts, PlainFacts, WatchFacts};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, ChunkCounts, TaskClass};
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
@@ -54,6 +54,8 @@ pub struct RepairReport {
     pub history: HistoryFacts,
     /// The plain content in a cluster that encrypts.
     pub plain: PlainFacts,
+    /// Findings of the leader's watches.
+    pub watched: WatchFacts,
 }
 
 /// Scheduled backups of a replica.
@@ -188,6 +190,14 @@ impl RepairState {
 
     pub(super) fn set_plain(&self, plain: PlainFacts) {
         self.lock().report.plain = plain;
+    }
+
+    pub(super) fn update_watched(&self, update: impl FnOnce(&mut WatchFacts)) {
+        update(&mut self.lock().report.watched);
+    }
+
+    pub(super) fn history_size(&self) -> ByteSize {
+        self.lock().report.history.bytes
     }
 
     /// Stores whether a policy asks for shards.
@@ -335,6 +345,8 @@ pub struct RepairStatistics {
     pub history: HistoryFacts,
     /// The plain content in a cluster that encrypts.
     pub plain: PlainFacts,
+    /// Findings of the leader's watches.
+    pub watched: WatchFacts,
 }
 
 /// A pass that has not finished.
@@ -365,6 +377,7 @@ impl From<RepairReport> for RepairStatistics {
             wide_prefixes: report.wide_prefixes,
             history: report.history,
             plain: report.plain,
+            watched: report.watched,
         }
     }
 }

@@ -79,7 +79,7 @@ impl Gate {
             return Ok(());
         }
         let subject = client.and_then(ClientInfo::certificate);
-        require(subject.ok_or(Denied::NoCertificate)?, Permission::ReadAll)
+        require(subject.ok_or(Denied::NoCertificate)?, Permission::ReadHealth)
     }
 
     /// Checks a client that uses a chunk. `None` is a look at it, which readers and writers may take.

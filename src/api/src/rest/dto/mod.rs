@@ -122,8 +122,9 @@ pub(super) fn new_token(request: CreateTokenRequest) -> Result<NewToken, ApiErro
         valid_for,
         prefixes,
     } = request;
-    let known = Role::named(&role)
-        .ok_or_else(|| ApiError::invalid("role: must be viewer, client, node, operator or gateway"))?;
+    let known = Role::named(&role).ok_or_else(|| {
+        ApiError::invalid("role: must be viewer, client, node, operator, gateway or monitor")
+    })?;
     if !prefixes.is_empty() && !known.takes_prefixes() {
         let details = format!(
             "prefixes: the role {role} cannot be limited; omit them, or use the role viewer or client"

@@ -60,6 +60,7 @@ const PREFIX: &str = "/api/v1/";
         (name = "network", description = "Statistics of the storage network"),
         (name = "cluster", description = "Replicas of the coordinator"),
         (name = "access", description = "Tokens that identify clients"),
+        (name = "monitoring", description = "Receivers of messages, and scheduled mirrors"),
         (name = "admin", description = "Database statistics, backup and cleanup"),
     ),
 )]

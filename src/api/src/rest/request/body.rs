@@ -118,7 +118,9 @@ fn parse<T: DeserializeOwned>(request: Request) -> Result<Option<T>, ApiError> {
         return Ok(None);
     }
     require_json(&parts.headers)?;
-    if let Some(scope) = parts.extensions.get::<Scope>() {
+    let operation = parts.extensions.get::<Operation>();
+    let is_secret = operation.is_some_and(|operation| operation.has_secret_body());
+    if !is_secret && let Some(scope) = parts.extensions.get::<Scope>() {
         scope.describe(format_args!(
             "{}",
             String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_DESCRIBED)])

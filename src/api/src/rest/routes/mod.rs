@@ -15,6 +15,7 @@ pub(super) mod in_place;
 pub(super) mod keys;
 pub(super) mod links;
 mod lists;
+pub(super) mod monitoring;
 pub(super) mod network;
 pub(super) mod node_states;
 pub(super) mod nodes;

@@ -151,6 +151,8 @@ async fn request_body_examples_are_valid_requests() {
         // This caller is no user.
         ("/api/v1/credentials", "post", "", 409),
         ("/api/v1/tickets", "post", "", 200),
+        ("/api/v1/receivers", "post", "", 200),
+        ("/api/v1/mirrors", "post", "", 200),
         ("/api/v1/links", "post", "", 201),
         ("/api/v1/links/{id}/drops", "post", "unknown", 404),
         ("/api/v1/certificates/revoke", "post", "", 200),
@@ -221,7 +223,7 @@ async fn common_parameters_and_headers_are_described() {
             }
         }
     }
-    assert_eq!(reads, 29);
+    assert_eq!(reads, 32);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,14 +2,19 @@
 
 mod answers;
 mod backups;
+mod forecast;
 mod history;
 mod homes;
+mod messages;
 mod problems;
 mod replicas;
 
 use std::collections::BTreeSet;
 
-use super::{BackupFacts, Counts, Diagnosis, Facts, HealthSettings, HistoryFacts, KeyFacts, diagnose};
+use super::{
+    BackupFacts, Counts, Diagnosis, Facts, HealthSettings, HistoryFacts, KeyFacts, Month, WatchFacts,
+    diagnose,
+};
 use crate::copies::Condition;
 use crate::directory::Directory;
 use crate::engine::FullDisks;
@@ -36,6 +41,8 @@ struct Scene {
     backups: BackupFacts,
     history: HistoryFacts,
     plain: super::PlainFacts,
+    watched: WatchFacts,
+    month: Month,
     database_problem: Option<&'static str>,
     replicas_differ: bool,
     expiring_certificates: Vec<String>,
@@ -69,6 +76,8 @@ fn healthy() -> Scene {
         },
         history: HistoryFacts::default(),
         plain: super::PlainFacts::default(),
+        watched: WatchFacts::default(),
+        month: Month::default(),
         database_problem: None,
         replicas_differ: false,
         expiring_certificates: Vec::new(),
@@ -143,6 +152,8 @@ impl Scene {
         diagnose(&Facts {
             history: &self.history,
             plain: self.plain,
+            watched: &self.watched,
+            month: self.month,
             now: NOW,
             settings: HealthSettings {
                 replication_factor: self.replication_factor,

@@ -10,12 +10,12 @@ use crate::test_nodes::{NOW, TestNode, basic_node, seconds_ago, store, volunteer
 use crate::units::ByteSize;
 
 /// Facts, and all their problems as `kind, count: summary`.
-struct Row {
+pub(super) struct Row {
     scene: Scene,
     expected: Vec<&'static str>,
 }
 
-fn row<const N: usize>(scene: Scene, expected: [&'static str; N]) -> Row {
+pub(super) fn row<const N: usize>(scene: Scene, expected: [&'static str; N]) -> Row {
     Row {
         scene,
         expected: expected.into(),
@@ -368,6 +368,7 @@ fn rows_of_terms() -> Vec<Row> {
                 scene.node(store(id).capability("away-for", "3600"))
             }),
             [
+                "uploads_fail_during_sleep, 4: New files cannot be stored while these storage nodes sleep: a, b, c, d",
                 "all_nodes_sleep, 4: All storage nodes may sleep, so files can be unreadable at times: a, b, c, d",
             ],
         ),
@@ -511,6 +512,7 @@ fn all_rows() -> impl Iterator<Item = Row> {
         rows_of_history(),
         rows_of_the_directory(),
         rows_of_keys(),
+        super::forecast::rows(),
     ];
     tables.into_iter().flatten()
 }

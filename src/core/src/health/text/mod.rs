@@ -4,8 +4,10 @@ mod answers;
 mod backups;
 mod problems;
 mod replicas;
+mod watched;
 
 pub use problems::describe_links;
+pub(super) use watched::utc;
 
 /// Returns a text such as "1 node" or "2 nodes".
 fn counted(count: u64, noun: &str) -> String {

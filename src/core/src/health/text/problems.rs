@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::answers::describe_space;
+use super::watched::describe_mirror;
 use super::{counted, first_names};
 use crate::directory::NodeBehind;
 use crate::evidence::BrokenLink;
@@ -83,6 +84,12 @@ impl Problem {
             Details::Space { space, wanted } => describe_space(*space, *wanted),
             Details::NoSpace(nodes) => format!("no space on {}", first_names(nodes)),
             Details::NoWorkingDisk(nodes) => format!("no working disk on {}", first_names(nodes)),
+            Details::Mirrors(mirrors) => first_names(&Vec::from_iter(mirrors.iter().map(describe_mirror))),
+            Details::MassChanges(changes) => first_names(changes),
+            Details::Receivers(receivers) => {
+                let describe = |(id, reason): &(String, String)| format!("{id} ({reason})");
+                first_names(&Vec::from_iter(receivers.iter().map(describe)))
+            }
         }
     }
 }
@@ -130,7 +137,7 @@ pub fn describe_links<'l>(links: impl Iterator<Item = &'l BrokenLink>) -> Vec<St
 }
 
 impl ProblemKind {
-    const fn title(self) -> &'static str {
+    pub(in crate::health) const fn title(self) -> &'static str {
         match self {
             Self::FilesLost => "Chunks of files are lost",
             Self::FilesUnavailable => "Chunks of files cannot be read",
@@ -175,6 +182,14 @@ impl ProblemKind {
             Self::NodesFull => "Too few storage nodes have space for new files",
             Self::UploadsFail => "New files cannot be stored",
             Self::SpaceLow => "Space for new files is running out",
+            Self::UploadsFailDuringSleep => "New files cannot be stored while these storage nodes sleep",
+            Self::TrafficRunsOut => {
+                "Storage nodes that new files need will use up their monthly traffic within a week"
+            }
+            Self::SpaceRunsOut => "The storage nodes will be full soon if the files keep growing",
+            Self::MirrorsMissed => "Scheduled mirrors have not succeeded for two periods",
+            Self::ReceiversFailing => "Receivers of messages cannot be reached",
+            Self::MassChange => "A large part of a folder was deleted or replaced",
             Self::DrainsBlocked => "Too few nodes can take the chunks of draining nodes",
             Self::CertificatesExpire => "Certificates expire soon, or have expired",
             Self::BackupsFailing => "Scheduled backups fail",
@@ -326,6 +341,30 @@ impl ProblemKind {
                  abort unfinished uploads (`coordinator file list \
                  --uploads`). What failed uploads have sent is freed after `coordinator.gc_grace`. Each \
                  failure domain needs space; see `coordinator node list`."
+            }
+            Self::UploadsFailDuringSleep => {
+                "Too few other nodes take uploads, so a nightly mirror would fail. Add a node that stays on, or give \
+                 the others more space or monthly traffic; see `coordinator node list`."
+            }
+            Self::TrafficRunsOut => {
+                "New files then get too few copies, or cannot be stored, until the next month begins. Ask their owners \
+                 to raise --monthly-traffic, or add a node."
+            }
+            Self::SpaceRunsOut => {
+                "The estimate uses the daily growth of the last week. Add nodes or disks, or purge deleted files and \
+                 earlier versions (`coordinator file purge`)."
+            }
+            Self::MirrorsMissed => {
+                "Newer files are only on the computer that runs the mirror. Check that it is on, and read the mirror's \
+                 log there. If the mirror was given up, run `coordinator notify forget FOLDER`."
+            }
+            Self::ReceiversFailing => {
+                "Their messages are kept, and sent again. See `coordinator notify list`, and try one with \
+                 `coordinator notify test ID`."
+            }
+            Self::MassChange => {
+                "If its owner did not intend that, check their computer for malware, stop its mirror, and undo the \
+                 change before the earlier versions expire. With --delete, that also removes the files added since."
             }
             Self::DrainsBlocked => "Add nodes or space, or run `coordinator node cancel-drain ID`.",
             Self::CertificatesExpire => {

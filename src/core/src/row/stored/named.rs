@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::id::NodeId;
 use crate::row::{
     Announcement, AnnouncementRow, CertificateWarningRow, Fingerprint, KeyNote, KeyRecord, KeyRow, Link,
-    LinkRow, NamedRow, Ownership, RecoveryRow, TokenDraft, TokenKind, TokenRow, User, UserRow,
+    LinkRow, MonitoringRecord, MonitoringRow, NamedRow, Ownership, RecoveryRow, TokenDraft, TokenKind,
+    TokenRow, User, UserRow,
 };
 use crate::units::{Millis, Timestamp};
 
@@ -81,6 +82,8 @@ pub enum StoredKind {
     User(Box<User>),
     #[serde(rename = "OfUser@17")]
     OfUser(Box<Ownership>),
+    #[serde(rename = "Monitoring@17")]
+    Monitoring(Box<MonitoringRecord>),
 }
 
 impl NewRow {
@@ -107,6 +110,12 @@ impl NewRow {
     pub fn key_note(note: KeyNote, valid_for: Option<Millis>) -> Self {
         let kind = StoredKind::Keys(Box::new(KeyRecord::Note(note)));
         Self::without_secret("keys".to_owned(), kind, valid_for)
+    }
+
+    /// Returns a new record of monitoring.
+    pub fn monitoring(record: MonitoringRecord) -> Self {
+        let kind = StoredKind::Monitoring(Box::new(record));
+        Self::without_secret("monitoring".to_owned(), kind, None)
     }
 
     /// Returns a new row of any kind but a token.
@@ -196,6 +205,7 @@ impl From<NamedRow> for StoredNamedRow {
             NamedRow::Link(row) => StoredKind::Link(Box::new(row.link)),
             NamedRow::Announcement(row) => StoredKind::Announcement(row.announcement),
             NamedRow::Keys(row) => StoredKind::Keys(row.record),
+            NamedRow::Monitoring(row) => StoredKind::Monitoring(row.record),
             NamedRow::User(row) => StoredKind::User(row.user),
             NamedRow::CertificateWarning(_) => StoredKind::CertificateWarning,
             NamedRow::Recovery(recovery) => StoredKind::Recovery {
@@ -259,6 +269,12 @@ impl From<StoredNamedRow> for NamedRow {
                     record,
                     written_at: created_at,
                     expires_at: stored.expires_at,
+                });
+            }
+            StoredKind::Monitoring(record) => {
+                return Self::Monitoring(MonitoringRow {
+                    record,
+                    written_at: created_at,
                 });
             }
             StoredKind::Link(link) => {
