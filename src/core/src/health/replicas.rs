@@ -1,7 +1,7 @@
 //! Problems of the coordinator's replicas, as one of them sees them.
 //!
 //! They are not among the [`Problem`](super::Problem)s of the data: they differ between replicas, and matter most when there is no
-//! leader. The status page shows them. They change neither the exit code of `coordinator status` nor a metric.
+//! leader. The status page, messages and `coordinator status --check` use them, but no metric does.
 
 use std::time::Duration;
 
