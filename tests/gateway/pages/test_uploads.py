@@ -5,6 +5,7 @@ import os
 import re
 import socket
 import threading
+import zlib
 
 import pytest
 import requests
@@ -132,35 +133,47 @@ def test_upload_continues_after_a_reload_and_resends_what_has_changed(page, user
     assert "unfinished" not in page.text()
 
 
-def test_upload_continues_in_another_browser(page, user, interrupted, tmp_path):
-    begin(page, interrupted, user)
-    page.get("about:blank")
-    before = interrupted.cut()
-    with browser(tmp_path / "other") as other:
-        other.get(f"{interrupted.url}/#token={user.token}")
-        other.shows("The upload of “video.mp4” is unfinished.")
-        other.drop(interrupted.video)
-        assert_finished(other, interrupted, user, before)
+def abandon(user, path):
+    """Leaves an upload with one part, as a browser that was closed."""
+    content = path.read_bytes()
+    facts = {"id": user.folder + path.name, "size": len(content), "modified": path.stat().st_mtime_ns // 10**6}
+    begun = user.call("POST", "/api/uploads", json=facts).json()
+    first = content[: begun["part_size"]]
+    query = {"upload": begun["upload"], "part": 1, "crc32": zlib.crc32(first)}
+    user.call("PUT", "/api/uploads", params=query, data=first).raise_for_status()
 
 
-def test_abandoned_upload_is_discarded_in_another_browser_and_frees_the_quota(
-    page, network, user, interrupted, tmp_path
-):
-    network.command("policy", "set", user.folder, "--quota=61MiB")
-    begin(page, interrupted, user)
-    page.get("about:blank")
-    interrupted.cut()
-    (tmp_path / "film.mp4").write_bytes(os.urandom(48 * MIB))
-    with browser(tmp_path / "other") as other:
-        other.get(user.link)
-        other.drop(tmp_path / "film.mp4")
-        other.shows("Uploaded 0 of 1 file")
-        other.shows("The upload of “film.mp4” and 1 other file is unfinished.")
-        other.picture("abandoned")
-        other.press("Discard")
-        other.until(lambda: "is unfinished" not in other.text(), "the end of the reminder")
-        other.press("Retry the rest")
-        other.shows("Uploaded 1 file (48.0 MiB).")
+@pytest.fixture
+def video(tmp_path):
+    path = tmp_path / "video.mp4"
+    path.write_bytes(os.urandom(9 * MIB))
+    os.utime(path, (1_500_000_000, 1_500_000_000))
+    return path
+
+
+def test_upload_continues_in_another_browser(page, user, video):
+    abandon(user, video)
+    page.get(user.link)
+    page.shows("The upload of “video.mp4” is unfinished.")
+    page.drop(video)
+    page.shows("Uploaded 1 file (9.0 MiB).")
+    addresses = page.execute_script("return performance.getEntriesByType('resource').map(({name}) => name)")
+    assert set(re.findall(r"&part=(\d+)", " ".join(addresses))) == {"2"}
+    assert user.content("video.mp4") == video.read_bytes()
+
+
+def test_abandoned_upload_is_discarded_in_another_browser_and_frees_the_quota(page, network, user, video):
+    network.command("policy", "set", user.folder, "--quota=10MiB")
+    abandon(user, video)
+    page.get(user.link)
+    page.drop(video.rename(video.with_name("film.mp4")))
+    page.shows("Uploaded 0 of 1 file")
+    page.shows("“video.mp4” is unfinished.")
+    page.picture("abandoned")
+    page.press("Discard")
+    page.until(lambda: "is unfinished" not in page.text(), "the end of the reminder")
+    page.press("Retry the rest")
+    page.shows("Uploaded 1 file (9.0 MiB).")
 
 
 def test_owner_discards_what_a_visitor_has_abandoned_and_the_link_has_room_again(page, network, gateway, user):

@@ -3,7 +3,7 @@
 import { call, credentials, fileAddress, forEachInParallel, Refusal } from "./api.js";
 import { whileLooking } from "./batches.js";
 import { askAboutClashes, entriesAround } from "./clashes.js";
-import { count, counted, escaped, size } from "./format.js";
+import { count, counted, escaped, names, size } from "./format.js";
 import { html, nothing, render } from "./html.js";
 import { commonFolder, idOfPath, isFolder, nameOf, quoted, stepsTo, Taken } from "./names.js";
 import { area, button, changed, clearNotice, elementOf, explain, icon, iconButton, report } from "./parts.js";
@@ -229,12 +229,11 @@ export async function remindOfUnfinished() {
 
 function reminder() {
   const listed = unfinished;
-  const [first, ...others] = listed;
-  if (!first) return nothing;
-  const subject = quoted(first.id) + (others.length ? ` and ${counted(others.length, "other file")}` : "");
+  if (!listed.length) return nothing;
+  const subject = names(listed.map(({ id }) => quoted(id)));
   const advice = listed.every((one) => one.is_dropped)
     ? "It was sent through a link, and takes that link's room."
-    : `To continue it, upload the same ${others.length ? "files" : "file"} to the same place.`;
+    : `To continue it, upload the same ${listed.length > 1 ? "files" : "file"} to the same place.`;
   const giveUp = async () => {
     for (const { upload } of listed) await discard(upload);
     await remindOfUnfinished();
@@ -244,7 +243,7 @@ function reminder() {
     isReminding = false;
     draw();
   };
-  return html`<div class="card notice-bar">
+  return html`<div class="card notice-bar reminder">
     <p>The upload of ${subject} is unfinished. ${advice}
       <small>It holds space until you discard it, and may still be running elsewhere.</small></p>
     ${button("Discard", giveUp)} ${iconButton("close", "Dismiss", hide)}
