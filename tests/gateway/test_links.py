@@ -226,11 +226,14 @@ def test_archive_may_exceed_4_gib(plain_network, tmp_path):
         user.call("GET", "/api/archive", params={"folder": f"{user.folder}big/"}, stream=True) as response,
         (tmp_path / "big.zip").open("wb") as file,
     ):
+        zeros = bytes(4096)
         for block in response.iter_content(MIB):
-            if block.count(0) == len(block):
-                file.seek(len(block), os.SEEK_CUR)
-            else:
-                file.write(block)
+            for start in range(0, len(block), len(zeros)):
+                piece = block[start : start + len(zeros)]
+                if piece == zeros:
+                    file.seek(len(piece), os.SEEK_CUR)
+                else:
+                    file.write(piece)
     with zipfile.ZipFile(tmp_path / "big.zip") as archive:
         assert [(entry.filename, entry.file_size) for entry in archive.infolist()] == [("a", 4 << 30), ("z", 1000)]
         assert archive.read("z") == last

@@ -1,5 +1,7 @@
 """Many files at once, and the ways back from a mistake."""
 
+import os
+import subprocess
 import time
 import zipfile
 
@@ -42,6 +44,20 @@ def test_sorting_searching_and_downloading_a_selection(page, user):
     page.picture("menu")
     page.press("Download")
     assert page.downloaded("dom.jpg").read_bytes() == b"dom"
+
+
+def test_archive_keeps_times_in_any_zone_and_can_be_unpacked_from_a_pipe(page, user, tmp_path):
+    content = os.urandom(200_000)
+    user.put("scans/a.bin", content, params={"modified": 1_700_000_001_000})
+    user.put("scans/empty.txt", b"")
+    page.get(user.link)
+    page.press("Actions for scans", "Download")
+    archive = page.downloaded("scans.zip")
+    subprocess.run(["unzip", "-q", archive, "-d", tmp_path / "out"], env={**os.environ, "TZ": "JST-9"}, check=True)
+    assert (tmp_path / "out/a.bin").stat().st_mtime == 1_700_000_001
+    assert (tmp_path / "out/empty.txt").read_bytes() == b""
+    # It reads the first file without the directory at the end.
+    assert subprocess.run(["funzip"], input=archive.read_bytes(), capture_output=True, check=True).stdout == content
 
 
 def test_search_ignores_special_letters_and_leads_to_folders_and_back(page, user):

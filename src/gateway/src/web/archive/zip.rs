@@ -6,8 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
-use rawzip::ZipArchiveWriter;
+use rawzip::extra_fields::ExtraFieldId;
 use rawzip::time::UtcDateTime;
+use rawzip::{CompressionMethod, Header, ZipArchiveWriter};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::failure::{Code, Failure, Result};
@@ -77,6 +78,36 @@ impl Output {
     }
 }
 
+/// Frames content as uncompressed blocks of Deflate. Without them, programs that unpack from a pipe cannot find the end of a file.
+/// Unlike an encoder, this needs no memory for each file.
+struct StoredBlocks<W>(W);
+
+impl<W: Write> StoredBlocks<W> {
+    fn write_header(&mut self, is_last: bool, length: u16) -> io::Result<()> {
+        self.0.write_all(&[u8::from(is_last)])?;
+        self.0.write_all(&length.to_le_bytes())?;
+        self.0.write_all(&(!length).to_le_bytes())
+    }
+
+    fn finish(mut self) -> io::Result<W> {
+        self.write_header(true, 0)?;
+        Ok(self.0)
+    }
+}
+
+impl<W: Write> Write for StoredBlocks<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let length = u16::try_from(bytes.len()).unwrap_or(u16::MAX);
+        self.write_header(false, length)?;
+        self.0.write_all(&bytes[..length.into()])?;
+        Ok(length.into())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
 /// Returns a path that stays within the folder in which it is unpacked, on any system.
 ///
 /// Other clients can store any id. What would have a meaning in a path is written as `%` and two hex digits.
@@ -95,6 +126,16 @@ fn safe_path(path: &str) -> String {
         safe
     };
     Vec::from_iter(path.split('/').map(safe_name)).join("/")
+}
+
+/// Returns the field with the exact time. The writer adds it only to the directory, but `unzip` reads it before the content, and
+/// would otherwise take UTC for the local time.
+fn exact_time(modified: i64) -> [u8; 5] {
+    const HAS_MODIFICATION_TIME: u8 = 1;
+    let seconds = u32::try_from(modified.max(0)).unwrap_or(u32::MAX);
+    let mut field = [HAS_MODIFICATION_TIME; 5];
+    field[1..].copy_from_slice(&seconds.to_le_bytes());
+    field
 }
 
 /// An archive that is being sent.
@@ -124,7 +165,13 @@ impl Zip {
         let folder = self.writer.new_dir(path.as_str());
         let folder = folder
             .last_modified(UtcDateTime::from_unix(modified))
-            .unix_permissions(0o755);
+            .unix_permissions(0o755)
+            .extra_field(
+                ExtraFieldId::EXTENDED_TIMESTAMP,
+                &exact_time(modified),
+                Header::LOCAL,
+            )
+            .map_err(Failure::internal)?;
         folder.create().map_err(Failure::internal)?;
         self.output.send_from(BLOCK).await
     }
@@ -140,16 +187,24 @@ impl Zip {
         let file = self.writer.new_file(path.as_str());
         let file = file
             .last_modified(UtcDateTime::from_unix(modified))
-            .unix_permissions(0o644);
+            .unix_permissions(0o644)
+            .compression_method(CompressionMethod::DEFLATE)
+            .extra_field(
+                ExtraFieldId::EXTENDED_TIMESTAMP,
+                &exact_time(modified),
+                Header::LOCAL,
+            )
+            .map_err(Failure::internal)?;
         let (entry, checksum) = file.start().map_err(Failure::internal)?;
-        let mut data = checksum.wrap(entry);
+        let mut data = checksum.wrap(StoredBlocks(entry));
         while let Some(bytes) = content.try_next().await? {
-            for block in bytes.chunks(BLOCK) {
+            for block in bytes.chunks(u16::MAX.into()) {
                 data.write_all(block).map_err(Failure::internal)?;
                 self.output.send_from(BLOCK).await?;
             }
         }
-        let (entry, descriptor) = data.finish().map_err(Failure::internal)?;
+        let (blocks, descriptor) = data.finish().map_err(Failure::internal)?;
+        let entry = blocks.finish().map_err(Failure::internal)?;
         entry.finish(descriptor).map_err(Failure::internal)?;
         self.output.send_from(BLOCK).await
     }
