@@ -65,6 +65,8 @@ pub enum MayFail {
         tolerance: Tolerance,
         /// All files have the copies and the spread that they should have.
         is_best: bool,
+        /// Some chunk has only one copy. Otherwise a tolerance of zero comes from doubts about nodes.
+        has_single_copies: bool,
         /// Groups of relays. Files may be unreadable unless one relay of each group runs.
         needed_relays: Vec<Vec<String>>,
     },
@@ -178,6 +180,7 @@ pub(super) fn assess(facts: &Facts<'_>, doubted: &[NodeId]) -> FileAnswers {
     FileAnswers::readable(MayFail::Domains {
         tolerance: topology.tolerance(public_spread),
         is_best: are_copies_sound && local.is_empty() && needed_relays.iter().all(|group| group.len() > 1),
+        has_single_copies: counted_spread.nodes() == 1,
         needed_relays,
     })
 }

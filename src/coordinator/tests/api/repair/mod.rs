@@ -127,7 +127,7 @@ async fn repair_brake_is_reported_explained_and_released(transport: Transport) {
     assert_eq!(items(&why["chunk"]["replicas"]).len(), 3);
 
     let why = client.ok(Call::Why("node", "a")).await;
-    let summary = "Node a is inactive and stores 1 copies";
+    let summary = "Node a is inactive and stores 1 copy;";
     assert!(text(&why["summary"]).starts_with(summary), "{why}");
     let since = transport.pick(json!("2023-11-14T22:13:20.000Z"), json!(1_700_000_000));
     let facts = json!({"in_brake": true, "observed": "inactive", "silent_since": since, "copies": 1});

@@ -100,7 +100,7 @@ fn tolerance_is_the_narrowest_spread_without_the_doubted_nodes() {
             ..ChunkCounts::default()
         });
     });
-    let rows: [(_, _, _, &[_]); 10] = [
+    let rows: [(_, _, _, &[_]); 11] = [
         (healthy(), Good, "any 2 nodes", &[("node", 2)]),
         (without_content, Good, "anything: no file has content", &[]),
         (
@@ -120,6 +120,14 @@ fn tolerance_is_the_narrowest_spread_without_the_doubted_nodes() {
             Limited,
             "any 1 node",
             &[("node", 1)],
+        ),
+        (
+            healthy()
+                .node(store("a").quiet_for(30))
+                .node(store("b").quiet_for(30)),
+            Limited,
+            "nothing for certain: some copies may be out of reach",
+            &[("node", 0)],
         ),
         (
             healthy().spread(ONE_COPY).chunks(Condition::Degraded, 1, 1),

@@ -60,10 +60,11 @@ impl fmt::Display for MayFail {
             Self::Anything => f.write_str("anything: no file has content"),
             Self::Domains {
                 tolerance,
+                has_single_copies,
                 needed_relays,
                 ..
             } => {
-                f.write_str(&describe_tolerance(tolerance))?;
+                f.write_str(&describe_tolerance(tolerance, *has_single_copies))?;
                 needed_relays.iter().try_for_each(|group| match group.as_slice() {
                     [relay] => write!(f, "; the relay {relay} must keep running"),
                     relays => write!(f, "; one of the relays {} must keep running", first_names(relays)),
@@ -76,14 +77,17 @@ impl fmt::Display for MayFail {
 }
 
 /// Returns a text such as "any 2 nodes, or any 1 rack, but not a whole zone".
-fn describe_tolerance(tolerance: &[(&str, u8)]) -> String {
+fn describe_tolerance(tolerance: &[(&str, u8)], has_single_copies: bool) -> String {
     let tolerated: Vec<String> = tolerance
         .iter()
         .take_while(|(_, count)| *count > 0)
         .map(|(level, count)| format!("any {}", counted((*count).into(), level)))
         .collect();
-    if tolerated.is_empty() {
+    if tolerated.is_empty() && has_single_copies {
         return "nothing: some files have only one copy".to_owned();
+    }
+    if tolerated.is_empty() {
+        return "nothing for certain: some copies may be out of reach".to_owned();
     }
     let text = tolerated.join(", or ");
     match tolerance.get(tolerated.len()) {

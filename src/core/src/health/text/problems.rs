@@ -302,7 +302,10 @@ impl ProblemKind {
                 "Upgrade `store` on them, or decommission them. Other node programs need the capability `tickets`. \
                  Until then, an upgrade from 0.19 keeps its data version, so that you can roll back."
             }
-            Self::NodesDead => "Start the node, or remove it with `coordinator node decommission ID`.",
+            Self::NodesDead => {
+                "Start the node, or remove it with `coordinator node decommission ID`. A node whose access was revoked \
+                 cannot return without a new invitation."
+            }
             Self::NodesUnreachable => "Check the node's advertised address, firewall and disks.",
             Self::NodesOnLoopback => {
                 "Restart `store` with --listen '[::]:9000'. It chooses loopback if its --coordinator is there."

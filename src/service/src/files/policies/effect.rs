@@ -8,7 +8,9 @@ use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{ChunkId, FileId, NodeId, Stage};
 use zephyrfs_core::repair::{CodingRules, TrafficForecast};
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{AppliedPolicies, ChunkRow, CopyState, Fate, FileRow, Policies};
+use zephyrfs_core::row::{
+    AppliedPolicies, ChunkRow, CopyState, Fate, FileRow, Policies, Publicity, has_own_key,
+};
 use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_core::{NodeMap, ReadSet, View};
 
@@ -50,7 +52,7 @@ pub struct PolicyEffect {
     pub conversion_traffic: ByteSize,
     /// Nodes that each coded chunk needs; 0 for whole copies.
     pub nodes_needed: usize,
-    /// What an operator should know about coding.
+    /// What else an operator should know.
     pub notes: Vec<String>,
 }
 
@@ -114,6 +116,10 @@ struct Estimate<'a> {
     impossible: Option<Layout>,
     /// Some chunk would lose its shards for that reason.
     loses_shards: bool,
+    /// Nodes that could hold a copy once they are active.
+    node_count: usize,
+    /// Number of files in a public folder that their own key keeps private.
+    private_files: u64,
     shared: BTreeMap<ChunkId, ChangedChunk>,
 }
 
@@ -213,7 +219,7 @@ impl Estimate<'_> {
             self.effect.to_copy = self
                 .effect
                 .to_copy
-                .plus(bytes(wanted.saturating_sub(chunk.stored)));
+                .plus(bytes(wanted.min(self.node_count).saturating_sub(chunk.stored)));
         } else if wanted < chunk.wanted_before {
             self.effect.to_delete = self
                 .effect
@@ -231,11 +237,29 @@ impl Estimate<'_> {
             let note = "Coded chunks go back to whole copies, because the nodes cannot hold the new layout.";
             self.effect.notes.insert(0, note.to_owned());
         }
+        if self.private_files > 0 {
+            self.effect.notes.push(format!(
+                "Files that stay private, because they are encrypted with an own key: {}.",
+                self.private_files
+            ));
+        }
         PolicyEffect {
             is_complete,
             ..self.effect
         }
     }
+}
+
+/// Returns a warning if this number of whole copies is unsafe, or impossible.
+fn note_about_copies(copies: usize, node_count: usize) -> Option<String> {
+    if copies == 1 {
+        return Some("With one copy, the loss of one node or disk destroys its files for good.".to_owned());
+    }
+    (copies > node_count).then(|| {
+        format!(
+            "{copies} copies need {copies} nodes, but the network has {node_count}. The files will be degraded until you add nodes."
+        )
+    })
 }
 
 /// Returns true if a prefix gets more public access from an outer policy. An operator who sets `public` has asked for that.
@@ -261,6 +285,10 @@ impl Files {
         let ends_at = reprieve.map_or(now, |reprieve| now.plus(reprieve.lasts));
         let may_publish = inherits_publicity((&old.policies, &new.policies), prefix);
         let nodes = self.placement.cached_node_map(None).await?;
+        let node_count = nodes
+            .nodes()
+            .filter(|node| !node.row.is_removed() && node.row.drain().is_none())
+            .count();
         let mut estimate = Estimate {
             nodes: &nodes,
             traffic: TrafficForecast::new(&nodes),
@@ -274,6 +302,8 @@ impl Files {
             coding: self.base.coding_rules(),
             impossible: None,
             loses_shards: false,
+            node_count,
+            private_files: 0,
             shared: BTreeMap::new(),
         };
         let layout = self.layout_below(prefix, &new.policies);
@@ -282,6 +312,11 @@ impl Files {
             let obstacle = self.obstacle_to(layout).await?;
             estimate.impossible = obstacle.is_some().then_some(layout);
             estimate.effect.notes = self.notes_about(layout, obstacle).await?;
+        } else if layout != self.layout_below(prefix, &old.policies) {
+            estimate
+                .effect
+                .notes
+                .extend(note_about_copies(layout.strength, node_count));
         }
         for (stage, prefix) in super::places(&new.policies, prefix) {
             let mut scan = self.base.scan_files((stage, &prefix), freshness, None);
@@ -292,6 +327,11 @@ impl Files {
                     new.policies.count(&applied, row.size, 1);
                     if may_publish && new.policies.publicity(id).covers(row) {
                         estimate.effect.published_files += u64::from(!old.policies.publicity(id).covers(row));
+                    }
+                    let is_opened = new.policies.publicity(id) == Publicity::On
+                        && old.policies.publicity(id) == Publicity::Off;
+                    if is_opened && stage == Stage::Current && has_own_key(row.hash.as_str()) {
+                        estimate.private_files += 1;
                     }
                     let [planned, end] =
                         [old, &*new].map(|rules| Retention::new(rules, lifetimes).end(id, row));

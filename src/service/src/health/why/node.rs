@@ -261,7 +261,7 @@ fn disk_doubts(disk: &DiskState) -> Option<String> {
 
 fn drain_summary(status: &DrainStatus) -> String {
     match (&status.obstacle, status.drain.done_at) {
-        (Some(obstacle), _) => format!("its drain cannot finish: {obstacle}"),
+        (Some(obstacle), _) => format!("its drain has not finished yet: {obstacle}"),
         (None, Some(at)) => format!("it was drained at {} and can be switched off", rfc3339(at)),
         (None, None) => format!(
             "it is draining: {}.{} % done, {} copies are left; `coordinator node drain-status {} --chunks 10` shows why",
@@ -346,9 +346,10 @@ fn obstacles(node: &NodeRow, facts: &NodeFacts, node_map: &NodeMap) -> Vec<Strin
 fn summary(id: &NodeId, facts: &NodeFacts, obstacles: &[String]) -> String {
     let NodeFacts { status, usage, .. } = facts;
     let obstacle = obstacles.first().map_or("it can take chunks", String::as_str);
+    let noun = if usage.copies == 1 { "copy" } else { "copies" };
     format!(
-        "Node {id} is {status} and stores {} copies totalling {}; {obstacle}.",
-        usage.copies, usage.bytes
+        "Node {id} is {status} and stores {} {noun}; {obstacle}.",
+        usage.copies
     )
 }
 
