@@ -303,6 +303,22 @@ def test_folder_is_browsed_downloaded_and_restored_as_it_was(page, user):
     wait_for(lambda: user.content("work/report.txt") == b"garbage", "the earlier version")
 
 
+def test_moment_before_a_mass_replacement_is_offered(page, user):
+    for content in (b"good", b"garbage"):
+        for number in range(20):
+            user.put(f"work/{number}.txt", content)
+    page.get(user.link)
+    page.press("More…", "Show this folder as it was")
+    page.shows("Before 20 of 20 files in “work” were deleted or replaced")
+    page.picture("mass-change")
+    page.all("dialog .menu button")[0].send_keys(Keys.ENTER)
+    page.press("Restore this folder")
+    page.shows("Restore 20 files?")
+    page.press("Restore")
+    page.shows("Restored 20 files.")
+    assert {user.content(name) for name in user.ids()} == {b"good"}
+
+
 def test_folder_of_50000_files_has_few_rows_and_is_sorted_and_searched_as_a_whole(page, network, user):
     headers = {"Authorization": f"Bearer {user.token}"}
     for start in range(0, 50_000, 1_000):

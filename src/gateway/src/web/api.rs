@@ -66,9 +66,11 @@ const LISTS: [List; 3] = [
 pub(super) fn routes() -> RouteTable {
     let explanation = Route::new(Method::GET, "/api/why").with(Place::Query, &["id"]);
     let comparison = Route::new(Method::GET, "/api/policy-changes").with(Place::Query, &["id", "to"]);
+    let moments = Route::new(Method::GET, "/api/mass-changes").with(Place::Query, &["folder"]);
     let mut routes = RouteTable::default()
         .add(Route::new(Method::GET, "/api/account"), get(account))
         .add(explanation, get(why))
+        .add(moments, get(mass_changes))
         .add(comparison, get(policy_changes));
     for list in &LISTS {
         let route = Route::new(Method::GET, list.path).with(Place::Query, list.parameters);
@@ -103,6 +105,14 @@ async fn why(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Resp
         .await?;
     let text = answer.into_response().body.to_string();
     files.document("application/json", text).await
+}
+
+/// Lists the moments before a large part of a folder was deleted or replaced.
+async fn mass_changes(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<Response> {
+    let files = own_files(&gateway, &request)?;
+    let folder = query_of(&request.uri).remove("folder").unwrap_or_default();
+    let changes = files.look_up(files.api().mass_changes(&folder)).await?;
+    answer(&files, &changes).await
 }
 
 /// Says what a file or a whole folder would lose under another name. A folder moves entry by entry, so no single move can.

@@ -7,9 +7,9 @@ import { ask, choose, closeDialogs, Dialog } from "./dialogs.js";
 import { downloadFile } from "./downloads.js";
 import { count, escaped, size } from "./format.js";
 import { healthInWords } from "./health.js";
-import { html, nothing } from "./html.js";
+import { html, nothing, render } from "./html.js";
 import { childOf, commonFolder, filesIn, isFolder, nameOf, quoted } from "./names.js";
-import { area, button, exactTime, field, icon, nameList, notify, time } from "./parts.js";
+import { area, button, elementOf, exactTime, field, icon, nameList, notify, report, time } from "./parts.js";
 import { goTo } from "./place.js";
 
 /** @typedef {import("./api.js").Entry} Entry */
@@ -220,6 +220,19 @@ function localText(milliseconds) {
   return new Date(milliseconds - offset).toISOString().slice(0, 19);
 }
 
+/** Offers the moments before a large part of a folder was deleted or replaced. @param {string} folder */
+async function massChanges(folder) {
+  /** @type {{items: {folder: string, moment: string, changed_files: number, files: number}[]}} */
+  const { items } = await read("mass-changes", { folder });
+  const choices = items.slice(0, MAX_ROWS).map((change) => {
+    const amount = `${count(change.changed_files)} of ${count(change.files)} files`;
+    const when = exactTime(Date.parse(change.moment));
+    const show = closing(() => goTo({ folder: change.folder, at: change.moment }));
+    return button(`Before ${amount} in ${quoted(change.folder)} were deleted or replaced (${when})`, show);
+  });
+  return choices.length ? html`<div class="menu">${choices}</div>` : nothing;
+}
+
 /** Asks for a moment, and goes there. @param {import("./place.js").Place} place */
 export async function chooseMoment({ folder, at }) {
   const shortcuts = AGES_IN_MINUTES.map(([label, minutes]) =>
@@ -229,10 +242,14 @@ export async function chooseMoment({ folder, at }) {
       input.form?.requestSubmit();
     }),
   );
+  // The search reads all versions, so the form does not wait for it.
+  const suggestions = elementOf(html`<div></div>`);
+  massChanges(folder).then((choices) => render(choices, suggestions), report);
   const start = localText(Date.parse(at ?? "") || now() - 60_000);
   const content = html`
     ${field("Date and time", html`<input id="moment" type="datetime-local" step="1" required .value=${start} />`)}
-    <div class="buttons">${shortcuts}</div>`;
+    <div class="buttons">${shortcuts}</div>
+    ${suggestions}`;
   const moment = await ask("Show this folder as it was", content, "Show", (text) => {
     const chosen = new Date(text);
     if (chosen.getTime() > now() + 1_000) throw new Error("This moment is in the future.");
