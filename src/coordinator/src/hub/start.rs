@@ -32,8 +32,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const PACKAGED_UNIT: &str = "zephyrfs-coordinator.service";
 const PACKAGED_ENDPOINT: &str = "http://127.0.0.1:8090";
 
-const NEXT_STEPS: &str = "Next, add three disks and a user:\n\n    \
-    coordinator node invite NAME\n    coordinator user add NAME --quota 200GB\n";
+const NEXT_STEPS: &str = "Next, add three disks and a user, and say where messages about problems go:\n\n    \
+    coordinator node invite NAME\n    coordinator user add NAME --quota 200GB\n    coordinator notify add URL\n";
 
 /// Where the hub's data comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
