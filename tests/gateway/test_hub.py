@@ -198,7 +198,9 @@ def test_kit_brings_back_a_hub_whose_cas_were_replaced(hub):
     old_kit = hub.kit()
     kit = KIT.search(hub.run("cluster", "replace-ca", f"--dir={hub.directory}"))[0]
     assert kit == hub.kit() != old_kit
-    wait_for(lambda: hub.attempt("cluster", "retire-ca", f"--dir={hub.directory}").returncode == 0, "the nodes", pause=1)
+    wait_for(
+        lambda: hub.attempt("cluster", "retire-ca", f"--dir={hub.directory}").returncode == 0, "the nodes", pause=1
+    )
 
     token = hub.new_token("ana")
     old_key = hub.s3(token)._request_signer._credentials
