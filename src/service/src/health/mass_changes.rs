@@ -1,7 +1,7 @@
 //! Searches the versions for moments at which a large part of a folder was deleted or replaced.
 //!
-//! Nothing is stored or counted on the way of a write. The leader searches after files have changed, with pauses that keep its
-//! average at a thousand rows per second.
+//! Nothing is stored or counted on the way of a write. The leader searches after files have changed. A search reads all
+//! versions, so it is rare, and its pauses keep its average below a thousand rows per second.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -19,7 +19,10 @@ use zephyrfs_runtime::clock;
 use super::Health;
 use crate::base::{Job, JobError, RequestContext, ServiceError, local, validate};
 
-/// Pause between searches, and what each row adds to it.
+/// Pause between searches, unless a receiver wants its messages sooner.
+const USUAL_PAUSE: Duration = Duration::from_mins(10);
+
+/// Shortest pause, and what each row adds to it.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
 const PAUSE_PER_ROW: Duration = Duration::from_millis(1);
 
@@ -36,6 +39,11 @@ struct Search {
 }
 
 impl Health {
+    /// Makes searches frequent enough for a receiver with this delay.
+    pub(crate) fn set_message_delay(&self, delay: Option<Duration>) {
+        *self.message_delay.lock() = delay;
+    }
+
     /// Returns the mass changes in a folder and its direct subfolders whose versions are still kept, the latest first. For the empty
     /// id, it returns those of all top-level folders that the caller may read.
     ///
@@ -182,7 +190,10 @@ impl MassChanges {
             base.engine.totals().value.files,
             self.health.repair.history_size(),
         );
-        let is_current = |(at, known): (Instant, _)| known == counters && clock::since(at) < MAX_PAUSE;
+        let delay = *self.health.message_delay.lock();
+        let pause = delay.map_or(USUAL_PAUSE, |delay| USUAL_PAUSE.min(delay / 2));
+        let is_current =
+            |(at, known): (Instant, _)| clock::since(at) < if known == counters { MAX_PAUSE } else { pause };
         if self.searched.is_some_and(is_current) {
             return Ok(());
         }

@@ -11,6 +11,9 @@ mod tickets;
 mod why;
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::access::Access;
 use crate::base::Base;
@@ -45,6 +48,8 @@ pub struct Health {
     repair: Arc<Repairer>,
     drains: Arc<Drains>,
     directory: Arc<DirectoryKeeper>,
+    /// The shortest time after which a receiver wants to hear of a problem.
+    message_delay: Mutex<Option<Duration>>,
 }
 
 impl Health {
@@ -74,6 +79,7 @@ impl Health {
             repair: Arc::clone(repair),
             drains: Arc::clone(drains),
             directory: Arc::clone(directory),
+            message_delay: Mutex::default(),
         })
     }
 }

@@ -134,9 +134,13 @@ impl Messages {
         Ok(())
     }
 
-    fn observe(&mut self) {
+    fn shortest_delay(&self) -> Option<Duration> {
         let channels = self.channels.values().filter(|channel| !channel.is_monitor());
-        let Some(shortest_delay) = channels.map(Channel::interval).min() else {
+        channels.map(Channel::interval).min()
+    }
+
+    fn observe(&mut self) {
+        let Some(shortest_delay) = self.shortest_delay() else {
             return;
         };
         let pause = LONGEST_PAUSE.min(shortest_delay / OBSERVATIONS_PER_DELAY);
@@ -208,6 +212,7 @@ impl Job for Messages {
     async fn run(&mut self, _led_for: Duration) -> Result<(), JobError> {
         self.load_receivers().await?;
         self.report_failures();
+        self.monitoring.health.set_message_delay(self.shortest_delay());
         if self.channels.is_empty() {
             return Ok(());
         }
