@@ -223,7 +223,7 @@ async fn common_parameters_and_headers_are_described() {
             }
         }
     }
-    assert_eq!(reads, 32);
+    assert_eq!(reads, 35);
 }
 
 #[tokio::test(flavor = "multi_thread")]

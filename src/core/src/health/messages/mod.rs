@@ -74,7 +74,7 @@ impl Notifier {
         &self.ledger
     }
 
-    /// Takes note of the current problems, and puts any news into the outbox.
+    /// Records the current problems, and puts any news into the outbox.
     pub fn observe(&mut self, findings: &[Finding], now: Timestamp) {
         let previous = self.observed_at.replace(now).unwrap_or(now);
         let step = now.since(previous).min(MAX_STEP);

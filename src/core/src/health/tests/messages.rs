@@ -155,7 +155,8 @@ fn message_has_the_words_of_status() {
     let Message { title, text, .. } = &inbox.messages[0];
     assert_eq!(title, "ZephyrFS: Storage nodes are inactive");
     let expected = "\nStorage nodes are inactive: a\n\
-                    Start the node, or remove it with `coordinator node decommission ID`.\n\nCan read: yes";
+                    Start the node, or remove it with `coordinator node decommission ID`. A node whose access was revoked \
+                    cannot return without a new invitation.\n\nCan read: yes";
     assert!(text.contains(expected), "{text}");
 }
 

@@ -1,7 +1,7 @@
 //! Sentences about mirrors and mass changes.
 
 use std::fmt;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::health::MassChange;
 use crate::row::Mirror;
@@ -10,13 +10,13 @@ use crate::units::Timestamp;
 /// The last millisecond of the year 9999. RFC 3339 has no later ones.
 const LATEST: u64 = 253_402_300_799_999;
 
-fn system_time(time: Timestamp) -> SystemTime {
-    UNIX_EPOCH + Duration::from_millis(time.as_millis().min(LATEST))
+fn since_epoch(time: Timestamp) -> Duration {
+    Duration::from_millis(time.as_millis().min(LATEST))
 }
 
 /// Returns a time in RFC 3339, in whole seconds.
 pub(in crate::health) fn utc(time: Timestamp) -> String {
-    humantime::format_rfc3339_seconds(system_time(time)).to_string()
+    humantime::format_rfc3339_seconds(UNIX_EPOCH + since_epoch(time)).to_string()
 }
 
 pub(super) fn describe_mirror(mirror: &Mirror) -> String {
@@ -33,7 +33,7 @@ pub(super) fn describe_mirror(mirror: &Mirror) -> String {
 impl MassChange {
     /// Returns the moment before the change, as `--at` takes it.
     pub fn moment(&self) -> String {
-        humantime::format_rfc3339_millis(system_time(self.before)).to_string()
+        humantime::format_rfc3339_millis(UNIX_EPOCH + since_epoch(self.before)).to_string()
     }
 
     /// Returns the command that undoes the change. It is safe to paste into a shell, whatever the folder is called.
