@@ -90,6 +90,16 @@ def test_signing_out_of_the_status_page_also_ends_the_file_manager(page, network
     page.shows("Choose the token file")
 
 
+def test_signing_out_of_the_file_manager_ends_the_operators_link(page, network, gateway):
+    token = network.run("coordinator", "token", "sign-in", *network.operator).strip().split("#token=")[1]
+    operator = User(gateway.http, "", token)
+    assert "add yourself as a user" in operator.call("POST", "/api/access-key", json={}).text
+    page.get(operator.link)
+    page.press("Sign out")
+    page.shows("Choose the token file")
+    page.until(lambda: operator.call("GET", "/api/account").status_code == 401, "the end of the link")
+
+
 def test_retention_of_one_user_does_not_change_the_suggestion_for_others(page):
     with deployed(BINARIES, "coordinator.keep_deleted=1h", is_secure=True) as network:
         network.run("coordinator", "user", "add", "anna", "--keep-deleted=7d", *network.operator)

@@ -155,6 +155,7 @@ async fn account(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<
         })
     };
     let account = json!({
+        "is_operators_sign_in": super::credentials::is_operators_sign_in(&caller),
         "name": caller.name,
         "user": caller.user,
         "readable": caller.readable,

@@ -11,14 +11,15 @@ use axum::response::Response;
 use axum::routing::{delete, get, post};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use zephyrfs_proto::rest::{CreateCredentialRequest, CredentialKind};
+use zephyrfs_proto::rest::{CallerRecord, CreateCredentialRequest, CredentialKind};
 use zephyrfs_server::parameters::{Place, Route};
+use zephyrfs_tls::token_id;
 
 use super::api::{answer, receive};
 use super::routes::RouteTable;
 use super::visitor::{own_files, token_of};
 use crate::failure::{Code, Failure, Result};
-use crate::files::CallerFiles;
+use crate::files::{CallerFiles, text};
 use crate::gateway::Gateway;
 
 pub(super) fn add_routes(routes: RouteTable) -> RouteTable {
@@ -28,6 +29,7 @@ pub(super) fn add_routes(routes: RouteTable) -> RouteTable {
         .with_strict_query();
     routes
         .add(creation, post(access_key))
+        .add(Route::new(Method::DELETE, "/api/sign-in"), delete(end_sign_in))
         .add(Route::new(Method::GET, "/api/credentials"), get(list))
         .add(
             Route::new(Method::DELETE, "/api/credentials/{*id}"),
@@ -39,6 +41,23 @@ pub(super) fn add_routes(routes: RouteTable) -> RouteTable {
 pub(super) async fn manages_credentials(files: &CallerFiles) -> Result<bool> {
     let caller = files.look_up(files.api().caller()).await?;
     Ok(caller.user.is_some_and(|user| user.manages_credentials))
+}
+
+/// Returns true for the short-lived token from `coordinator token sign-in`.
+pub(super) fn is_operators_sign_in(caller: &CallerRecord) -> bool {
+    caller.is_operator && caller.name.ends_with(" in a browser")
+}
+
+/// Its link is in the browser's history, and opens all files.
+async fn end_sign_in(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<StatusCode> {
+    let files = own_files(&gateway, &request)?;
+    let caller = files.look_up(files.api().caller()).await?;
+    let bearer = text(&request.headers, "authorization").and_then(|value| value.split_once(' '));
+    let Some((_, token)) = bearer.filter(|_| is_operators_sign_in(&caller)) else {
+        return Code::InvalidArgument.fail("this token is not from `coordinator token sign-in`");
+    };
+    files.api().revoke_token(token_id(token.trim())).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 /// A field that is meant to limit the rights of a key must not be ignored.
@@ -57,7 +76,13 @@ async fn access_key(State(gateway): State<Arc<Gateway>>, request: Parts, body: B
     if !gateway.has_key_file {
         return Code::NotImplemented.fail("access keys need a gateway with --gateway-key");
     }
-    if manages_credentials(&files).await? {
+    let caller = files.look_up(files.api().caller()).await?;
+    if is_operators_sign_in(&caller) {
+        return Code::InvalidArgument.fail(
+            "this sign-in ends within hours, and its key would too; add yourself as a user, and create the key with that link",
+        );
+    }
+    if caller.user.is_some_and(|user| user.manages_credentials) {
         let credential = CreateCredentialRequest {
             name: name.unwrap_or_else(|| "S3 key".to_owned()),
             kind: CredentialKind::S3Key,

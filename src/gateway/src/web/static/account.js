@@ -1,6 +1,6 @@
 // The user: signing in and out, rights and quota.
 
-import { credentials, firstItem, read } from "./api.js";
+import { address, call, credentials, firstItem, hasStatus, read } from "./api.js";
 import { choose } from "./dialogs.js";
 import { escaped, size } from "./format.js";
 import { html, nothing } from "./html.js";
@@ -12,6 +12,8 @@ const MAX_TOKEN_FILE = 100_000;
 
 export const account = {
   name: "",
+  /** The token is from `coordinator token sign-in`. */
+  is_operators_sign_in: false,
   /** Null for a token that belongs to no user. @type {{folder: string, manages_credentials: boolean} | null} */
   user: null,
   /** Starts of the ids that the user may read. @type {string[]} */
@@ -152,7 +154,13 @@ async function agreesToSwitch(known) {
   return Boolean(await choose("Switch the account?", html`<p>${text}</p>`, ["Switch"]));
 }
 
-export function signOut() {
+export async function signOut() {
+  try {
+    if (account.is_operators_sign_in) await call("DELETE", address("api/sign-in"));
+  } catch (error) {
+    // The sign-in may have ended already.
+    if (!hasStatus(error, 401)) throw error;
+  }
   localStorage.clear();
   // On a hub, the status page has this origin too, and keeps its token there.
   sessionStorage.clear();

@@ -46,7 +46,7 @@ async function revoke({ id, name, is_current }) {
     : "It stops working at once. Your files and the links that you have shared stay.";
   if (!(await choose(`Revoke “${escaped(name)}”?`, html`<p>${effect}</p>`, ["Revoke"]))) return;
   await call("DELETE", `api/credentials/${id}`);
-  if (is_current) signOut();
+  if (is_current) await signOut();
 }
 
 /** @param {Credential} credential @param {() => Promise<void>} reload */
