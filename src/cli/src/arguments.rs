@@ -19,7 +19,7 @@ pub const USER_AGENT: &str = concat!("coordinator/", env!("CARGO_PKG_VERSION"));
 /// Options of every command that calls a coordinator. They are accepted anywhere after the first word of the command.
 #[derive(Debug, Clone, Args)]
 pub struct ClientArgs {
-    /// REST endpoint of any replica, or a comma-separated list to fail over between [default: that of your saved login, or http://127.0.0.1:8090]
+    /// REST endpoint of any replica, or a comma-separated list to fail over between. A saved login replaces the default [default: http://127.0.0.1:8090]
     #[arg(
         long,
         env = "COORDINATOR_ENDPOINT",

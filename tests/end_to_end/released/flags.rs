@@ -10,6 +10,16 @@ use super::current_release;
 /// Facts such as `man-pages --help` or `--scrub default: 14d`.
 type Facts = BTreeSet<String>;
 
+/// Defaults that have changed on purpose. The changelog names them: certificates no longer expire by themselves.
+const CHANGED: [&str; 6] = [
+    "cert ca --valid-for default: 3650d",
+    "cert client --valid-for default: 365d",
+    "cert gateway --valid-for default: 365d",
+    "cert node --valid-for default: 365d",
+    "cert node-ca --valid-for default: 3650d",
+    "cert replica --valid-for default: 365d",
+];
+
 /// The content of one command's help.
 #[derive(Debug, Default)]
 struct Help {
@@ -95,7 +105,8 @@ async fn flags_of_released_programs_keep_their_variables_and_defaults() {
         let release = current_release();
         let released = facts(&release.binary(program)).await;
         assert!(released.contains(known), "{released:#?}");
-        let missing: Vec<&String> = released.difference(&current).collect();
+        let mut missing: Vec<&String> = released.difference(&current).collect();
+        missing.retain(|fact| !CHANGED.contains(&fact.as_str()));
         assert!(
             missing.is_empty(),
             "{program} lacks these of {release}: {missing:#?}"
