@@ -53,7 +53,13 @@ async fn answer(
     if request.uri().path() != PATH {
         let mut status = Status::unavailable("the cluster is being recovered");
         status.metadata_mut().insert(RECOVERING_METADATA, 1.into());
-        return Ok(status.into_http());
+        let mut response = status.into_http();
+        let content_type = request.headers().get(http::header::CONTENT_TYPE);
+        // On the port of a hub, monitors call too, and would take the usual status of gRPC for success.
+        if !content_type.is_some_and(|name| name.as_bytes().starts_with(b"application/grpc")) {
+            *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+        }
+        return Ok(response);
     }
     let client = request.extensions().get::<ClientInfo>();
     let ip = client

@@ -110,9 +110,10 @@ impl Setup<'_> {
         if !command.join.is_empty() {
             return Ok((settings, Origin::Joining));
         }
+        let typed_in = std::env::current_dir().map_err(local)?;
         directory.enter(&host)?;
         let config = directory.config_args(&host);
-        let files = Box::pin(command.recovery.recover(&config, given, output)).await?;
+        let files = Box::pin(command.recovery.recover(&config, given, &typed_in, output)).await?;
         Ok((settings, Origin::Recovered { files }))
     }
 
@@ -170,7 +171,10 @@ impl Setup<'_> {
             }
         }
         if self.command.recover.is_some() {
-            output.note("this hub has its data, so there is nothing to recover");
+            output.note(&format!(
+                "this hub has its data, so nothing is recovered; if that is damaged, move {} away, and repeat this command",
+                self.directory.replica(host).join("data").display()
+            ));
         }
         let has_changed = earlier != Some(&settings);
         if has_changed {

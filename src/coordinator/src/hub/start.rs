@@ -85,7 +85,7 @@ pub(super) fn in_foreground(
         "{}The hub runs here until Ctrl-C, with its data in {}.\n\n{}\n",
         headline(origin),
         directory.path.display(),
-        addresses(directory, settings)
+        addresses(directory, settings, origin)
     ))?;
     if origin == Origin::New {
         output.text(&format!("{NEXT_STEPS}\n"))?;
@@ -133,7 +133,7 @@ pub(super) async fn as_service(
         headline(origin),
         stats.total_nodes,
         stats.total_files,
-        addresses(directory, settings)
+        addresses(directory, settings, origin)
     ))?;
     if stats.total_nodes == 0 {
         output.text(&format!(
@@ -153,7 +153,9 @@ const fn headline(origin: Origin) -> &'static str {
         Origin::New => {
             "This is a new, empty hub. To bring back a lost one instead, repeat the command with --recover.\n"
         }
-        Origin::Recovered { .. } => "\n",
+        Origin::Recovered { .. } => {
+            "Users and devices that were removed after the backup are back; check `coordinator user list`.\n\n"
+        }
         Origin::Existing { .. } | Origin::Joining => "",
     }
 }
@@ -167,11 +169,16 @@ fn require_files(origin: Origin) -> Result<(), CliError> {
     ))
 }
 
-fn addresses(directory: &HubDirectory, settings: &Settings) -> String {
+fn addresses(directory: &HubDirectory, settings: &Settings, origin: Origin) -> String {
+    let is_replacement = matches!(origin, Origin::Recovered { .. } | Origin::Joining);
     let url = settings.host.url();
     let certificate = match &settings.certificate {
         CertificateSource::Acme(server) => format!("from {}, renewed by the hub", server.directory),
         CertificateSource::Files { certificate, .. } => certificate.display().to_string(),
+        CertificateSource::SelfSigned if is_replacement => format!(
+            "self-signed and new, so browsers warn again, and S3 clients fail until you give them {}",
+            directory.certificate(&settings.host).self_signed().display()
+        ),
         CertificateSource::SelfSigned => format!(
             "self-signed, so each browser warns once; S3 clients need {}",
             directory.certificate(&settings.host).self_signed().display()

@@ -36,7 +36,7 @@ const USUAL_NODES: u8 = 2;
 const MAX_GAP: Millis = MAX_AGE.plus(Millis::from_seconds(24 * 3_600));
 
 const NO_OFFER: &str = "no node has offered a backup; check that the nodes reach this port, that no replica still \
-    serves them, and that you have the CA and the recovery key with which the last backup was made. A dry run beside a \
+    serves them, and that you have the newest kit, or the CA and the recovery key, of this very cluster. A dry run beside a \
     running cluster needs nodes of 0.20 or later instead of the port";
 
 /// Options that say which offers of the nodes to wait for.

@@ -56,8 +56,6 @@ pub(crate) struct RecoverCommand {
     dry_run: bool,
     #[command(flatten)]
     recovery: RecoveryArgs,
-    #[command(flatten)]
-    revocations: RevocationArgs,
     // Only for a dry run without hosts.
     #[command(flatten)]
     credentials: CredentialArgs,
@@ -76,6 +74,8 @@ pub(crate) struct RecoveryArgs {
     ignore_address: Vec<String>,
     #[command(flatten)]
     waiting: Waiting,
+    #[command(flatten)]
+    revocations: RevocationArgs,
 }
 
 pub(super) fn local(error: impl std::fmt::Display) -> CliError {
@@ -94,8 +94,13 @@ impl RecoverCommand {
             if self.dry_run {
                 return Box::pin(self.rehearse(given, BTreeSet::new(), &self.credentials, output)).await;
             }
-            let recovering =
-                recovery.restore(&self.config, given, BTreeSet::new(), &self.revocations, output);
+            let recovering = recovery.restore(
+                &self.config,
+                given,
+                BTreeSet::new(),
+                &recovery.revocations,
+                output,
+            );
             return Box::pin(recovering).await.map(drop);
         };
         let earlier = self.folder.layout()?;
@@ -130,7 +135,7 @@ impl RecoverCommand {
         // The paths in a replica's configuration are relative to its folder.
         let start = std::env::current_dir().map_err(local)?;
         std::env::set_current_dir(self.folder.path(&first.name)).map_err(local)?;
-        let revocations = self.revocations.clone().relative_to(&start);
+        let revocations = recovery.revocations.clone().relative_to(&start);
         Box::pin(recovery.restore(&self.config, given, addresses, &revocations, output)).await?;
         std::env::set_current_dir(start).map_err(local)?;
 
@@ -240,14 +245,15 @@ impl RecoveryArgs {
         self.from.as_deref().map(open).transpose()
     }
 
-    /// Recovers a single replica, and returns the number of its files.
+    /// Recovers a single replica, and returns the number of its files. The options were typed in the directory `start`.
     pub(crate) async fn recover(
         &self,
         config: &ConfigArgs,
         given: Option<File>,
+        start: &Path,
         output: &mut Output<'_>,
     ) -> Result<u64, CliError> {
-        let revocations = RevocationArgs::default();
+        let revocations = self.revocations.clone().relative_to(start);
         self.restore(config, given, BTreeSet::new(), &revocations, output)
             .await
     }

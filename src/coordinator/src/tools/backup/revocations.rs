@@ -27,7 +27,7 @@ use crate::config::{Config, DatabaseEngine};
 use crate::tools::exchange::{CurrentData, database_access};
 
 /// Options about the revocations that a backup lacks.
-#[derive(Args, Clone, Default)]
+#[derive(Args, Clone)]
 pub(super) struct RevocationArgs {
     /// Data directory or PostgreSQL URL of the replaced data, whose revocations stay; repeatable [default: those that are found
     /// next to the new data and the backups]
