@@ -216,9 +216,15 @@ def test_kit_brings_back_a_hub_whose_cas_were_replaced(hub):
     (hub.root / "old.txt").write_text(old_kit)
     assert "no node has offered a backup" in hub.refusal(*hub.setup, "--recover=old.txt", "--timeout=2s")
     assert "but not its data" in hub.refusal(*hub.setup)
+    waiting = hub.spawn("waiting", "coordinator", *hub.setup, "--recover=old.txt")
+    waiting.wait_for_log("waiting for storage nodes")
+    probe = ["curl", "--silent", "--insecure", "--http2", "--write-out", "%{http_code}", f"{hub.url}/ready"]
+    assert subprocess.run(probe, capture_output=True, text=True).stdout == "503"
+    waiting.kill()
 
     (hub.root / "kit.txt").write_text(f"My kit:\r\n{kit.lower()}\r\n", encoding="utf-16")
     hub.start("--recover=kit.txt", "--wait=1s")
+    assert "S3 clients fail until" in hub.process.log()
     wait_for(lambda: hub.can_read("ana/a.txt", "hello"), "the file")
     assert hub.request("GET", "/" + link["path"].lstrip("/")).text == "hello"
     s3 = s3_client(SimpleNamespace(s3=hub.url), (old_key.access_key, old_key.secret_key), hub.certificate)
@@ -250,3 +256,24 @@ def test_hub_grows_to_three_replicas_and_rejoins_them_after_its_loss(hub):
     hub.start("--recover=kit.txt", f"--join={','.join(others)}")
     wait_for(tolerates_a_failure, "the hub to vote again", pause=0.5)
     assert hub.can_read("a.txt", "hello")
+
+
+def test_very_first_link_signs_a_laptop_in_and_the_operator_stays_signed_in(hub):
+    hub.start()
+    link = hub.run("user", "add", "ana", "--quota=1GB").strip()
+    assert "earlier links still work" in hub.attempt("user", "link", "ana").stderr
+    assert "with a unit" in hub.refusal("user", "add", "ben", "--quota=200")
+    assert "another account" in hub.refusal("login", link)
+    hub.run("user", "list")
+
+    hub.environment["HOME"] = str(hub.root / "laptop")
+    assert "use sudo" in hub.refusal("node", "invite", "ben")
+    assert "Signed in as ana" in hub.run("login", link)
+
+
+def test_user_is_not_added_to_a_cluster_without_authentication(network):
+    command = [BINARIES / "coordinator", "user", "add", "ana"]
+    refusal = subprocess.run(command, env=network.environment, capture_output=True, text=True)
+    assert refusal.returncode == 2
+    assert "coordinator hub NAME" in refusal.stderr
+    assert network.command("user", "list")["items"] == []

@@ -8,6 +8,10 @@ use crate::arguments::DEFAULT_ENDPOINT;
 use crate::display::escaped;
 use crate::file::transfer::size;
 
+/// Advice for a command that has found no secure cluster, or no credentials for one.
+pub(crate) const SECURE_CLUSTER: &str = "on a hub, use sudo; to set one up, run `sudo coordinator hub NAME`. \
+    For several replicas, see `coordinator cluster init`";
+
 /// Error that ends a command.
 #[derive(Debug, thiserror::Error)]
 pub enum CliError {

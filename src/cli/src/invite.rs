@@ -9,7 +9,7 @@ use zephyrfs_proto::coordinator::CreateInvitationRequest;
 use zephyrfs_tls::joined::token_id_of;
 use zephyrfs_tls::{Invitation, read_certificates};
 
-use crate::exit::CliError;
+use crate::exit::{CliError, SECURE_CLUSTER};
 use crate::session::Session;
 use crate::{display, values};
 
@@ -94,9 +94,7 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
         .map_err(|error| CliError::Local(error.to_string()))?;
     let Some(authorities) = authorities.filter(|found| found.len() <= MAX_AUTHORITIES) else {
         let problem = "an invitation needs a secure cluster, and a --ca-file with only its CAs";
-        return Err(CliError::Local(format!(
-            "{problem}; see `coordinator cluster init`"
-        )));
+        return Err(CliError::Local(format!("{problem}; {SECURE_CLUSTER}")));
     };
     let name_use = match &args.name {
         Some(name) => Some(NameUse::of(name, session).await?),

@@ -14,7 +14,7 @@ use zephyrfs_proto::rest::{
 
 use crate::arguments::{ClientArgs, ListArgs};
 use crate::display::{self, escaped};
-use crate::exit::CliError;
+use crate::exit::{CliError, SECURE_CLUSTER};
 use crate::session::Session;
 use crate::table::{self, Align};
 use crate::{list, question, values};
@@ -76,7 +76,7 @@ pub(crate) struct AddArgs {
     /// Name of the user
     name: String,
     /// Most that the user's files may take, such as 200GB [default: no limit]
-    #[arg(long, value_name = "SIZE", value_parser = values::size)]
+    #[arg(long, value_name = "SIZE", value_parser = quota)]
     quota: Option<ByteSize>,
     /// Top-level folder of the user [default: the name]
     #[arg(long)]
@@ -90,6 +90,15 @@ pub(crate) struct AddArgs {
     /// Give the user the folder even if it has files or history, is public, or is open to others [default: ask]
     #[arg(long)]
     use_existing_folder: bool,
+}
+
+/// No one means 200 bytes by `200`.
+fn quota(text: &str) -> Result<ByteSize, String> {
+    let size = values::size(text)?;
+    if size < ByteSize::kb(10) {
+        return Err("it is too small; write it with a unit, such as 200GB".to_owned());
+    }
+    Ok(size)
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -119,7 +128,11 @@ impl UserAction {
                     folder: None,
                 };
                 let created = session.send(api.create_user_credential(&user, &request)).await?;
-                link::print(&caller, &created, session)
+                link::print(&caller, &created, session)?;
+                session.output.note(
+                    "earlier links still work; to end a lost one, see `coordinator user show` and `user revoke`",
+                );
+                Ok(())
             }
             Self::S3Key(args) => s3_key::run(args, session).await,
             Self::Revoke { user, credential } => revoke(&user, &credential, session).await,
@@ -132,6 +145,11 @@ async fn add(args: AddArgs, session: &mut Session<'_>) -> Result<(), CliError> {
     let api = session.api();
     // Nothing may fail between the creation and the only display of the token.
     let caller = session.send(api.caller()).await?.read()?;
+    if caller.name.is_empty() {
+        return Err(CliError::Rejected(format!(
+            "this cluster admits everyone, so a user would have no privacy; {SECURE_CLUSTER}"
+        )));
+    }
     let mut request = AddUserRequest {
         name: args.name,
         folder: args.folder,

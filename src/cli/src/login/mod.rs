@@ -42,7 +42,7 @@ impl LoginCommand {
         let earlier = SavedLogin::of_user().ok().flatten();
         if earlier.as_ref().is_some_and(SavedLogin::has_certificate) {
             return Err(CliError::Rejected(
-                "your login has a certificate, such as that of an operator; to replace it, run `coordinator logout` first"
+                "this account is signed in as an operator, and stays so; sign in from another account, such as without sudo"
                     .to_owned(),
             ));
         }
@@ -131,6 +131,9 @@ pub(crate) async fn logout(output: &mut Output<'_>) -> Result<(), CliError> {
         return output.text("You are not signed in.\n");
     };
     end(&login, output).await?;
+    if login.has_certificate() {
+        output.note("on a hub, `coordinator hub` signs its operator in again");
+    }
     if !mirror::all()?.is_empty() {
         output.note("your mirrors have their own credentials, and continue; see `coordinator mirror list`");
     }

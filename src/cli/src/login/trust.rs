@@ -1,7 +1,9 @@
 //! The CAs of a login. They come from the cluster's directory.
 
 use std::path::Path;
+use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
 use zephyrfs_client::following::{offer_in, read_directory};
 use zephyrfs_client::{ClientFiles, Endpoints};
 use zephyrfs_tls::succession::{Offer, Trust, key_id};
@@ -14,13 +16,22 @@ use crate::exit::CliError;
 
 const PROTOCOL: &str = "http/1.1";
 
+/// A new cluster needs a few seconds until its directory lists its CA.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
 /// Returns the CA with the key that a link names, in PEM format. The server is not verified yet, so nothing secret is sent, and
 /// nothing else in its answer counts.
 pub(super) async fn find(endpoints: &Endpoints, wanted: &str) -> Result<String, CliError> {
     let mut tls = unverified().map_err(CliError::local)?;
     // A hub may not have its public certificate yet.
     tls.alpn_protocols = vec![PROTOCOL.into(), alpn::CLUSTER_CA.into()];
-    let offer = ask(endpoints, &tls).await?;
+    let deadline = Instant::now() + START_TIMEOUT;
+    let mut offer = ask(endpoints, &tls).await?;
+    while offer.authorities.is_empty() && Instant::now() < deadline {
+        sleep(RETRY_DELAY).await;
+        offer = ask(endpoints, &tls).await?;
+    }
     let found = offer.authorities.iter().find(|ca| key_id(ca) == wanted);
     found.map(|ca| to_pem(ca)).ok_or_else(|| {
         CliError::Rejected(

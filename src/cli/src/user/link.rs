@@ -67,11 +67,6 @@ pub(super) fn print(
             "http.file_manager_url is not set, so the link does not lead to the file manager; paste it into the sign-in form there",
         );
     }
-    if caller.name.is_empty() {
-        session
-            .output
-            .note("this cluster has let you in without credentials, so others need no link either");
-    }
     Ok(())
 }
 

@@ -124,7 +124,8 @@ impl Transfer {
         if doomed > stored / 2 && !(self.files.confirm)(folder, doomed, stored) {
             return Err(ClientError::Refused(format!(
                 "the deletion of {doomed} of the {stored} stored files in {folder} was not confirmed, so nothing was changed; \
-                 to confirm it without a terminal, add --max-delete {doomed} to a mirror, or --yes to a restore"
+                 to confirm it without a terminal, add --max-delete {doomed} to a mirror, or --yes to a restore. \
+                 If this machine only lacks the files, fetch them first with `coordinator file get`"
             )));
         }
         Ok(())

@@ -51,7 +51,9 @@ fn is_valid_name(name: &str) -> bool {
 }
 
 pub(super) fn no_bucket(bucket: &str) -> Failure {
-    Code::NoSuchBucket.with(format!("there is no bucket {bucket}"))
+    Code::NoSuchBucket.with(format!(
+        "there is no bucket {bucket}; if the name is right, create it first"
+    ))
 }
 
 impl Call {

@@ -42,7 +42,7 @@ pub struct OwnAddresses {
 #[derive(Clone)]
 pub(super) struct Own {
     name: String,
-    announcement: Announcement,
+    pub(super) announcement: Announcement,
 }
 
 /// The rows that the directory is made of.

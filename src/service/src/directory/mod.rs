@@ -93,12 +93,12 @@ impl DirectoryKeeper {
         })
     }
 
-    /// Returns the id of the key of the CA that the replicas use now. It is empty without TLS.
+    /// Returns the id of the key of the CA that this replica uses now. It is empty without TLS.
     pub fn ca_key_id(&self) -> String {
-        let known = self.known();
-        let replicas = known.directory.replicas.iter();
-        let mut ids = replicas.flat_map(|replica| &replica.announced.current_cas);
-        ids.next().cloned().unwrap_or_default()
+        // The directory lists this replica only some seconds after its first start.
+        let own = self.own.lock();
+        let id = own.as_ref().and_then(|own| own.announcement.current_cas.first());
+        id.cloned().unwrap_or_default()
     }
 
     /// Returns the replicas in the directory, even if this one is not ready.

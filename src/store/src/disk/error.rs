@@ -23,7 +23,7 @@ pub(crate) enum DiskError {
     #[error("a disk does not answer")]
     Hung,
     /// The directory no longer leads to its disk.
-    #[error("the disk of {0} is missing; mount it, or create the file {0}/new-disk to use the directory as it is", path.display())]
+    #[error("the disk of {0} is missing; mount it. For a new disk, run `sudo store join` with its mount point, or create the file {0}/new-disk to use the directory as it is", path.display())]
     Missing {
         /// The directory.
         path: PathBuf,
