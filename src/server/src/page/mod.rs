@@ -116,7 +116,7 @@ mod tests {
             ("main.js", tag.clone(), StatusCode::NOT_MODIFIED),
             ("main.js", format!("\"other\", W/{tag}"), StatusCode::NOT_MODIFIED),
             ("main.js", "\"other\"".to_owned(), StatusCode::OK),
-            ("format.js", tag.clone(), StatusCode::OK),
+            ("format.js", tag, StatusCode::OK),
         ] {
             headers.insert(header::IF_NONE_MATCH, known.parse().unwrap());
             let response = page.respond(name, &headers).unwrap();
