@@ -23,8 +23,14 @@ impl Site {
     /// Returns what the upgrade must not change; an error until the node has reported everything.
     async fn kept_state(&self, store: &TestStore) -> Result<Value, String> {
         let node = self.call(&format!("nodes/{}", store.id()), "").await?;
+        let mut links = self.call("links", "").await?["items"].take();
+        // The release does not show this field, and its links have no token of their own.
+        for link in links.as_array_mut().unwrap() {
+            let fields = link.as_object_mut().unwrap();
+            fields.retain(|name, value| name != "token_id" || value != "");
+        }
         let mut state = json!({
-            "links": self.call("links", "").await?["items"],
+            "links": links,
             "replicas": self.call("cluster", "").await?["listed_replicas"][0]["grpc_addresses"],
         });
         for key in [
