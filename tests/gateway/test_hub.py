@@ -155,6 +155,18 @@ def test_repeating_is_harmless_and_the_kit_stays_out_of_the_log(hub):
     assert not KIT.search((hub.root / "hub.log").read_text())
 
 
+def test_hub_whose_keys_were_moved_away_is_not_replaced_by_an_empty_one(hub):
+    hub.start()
+    token = hub.new_token("ana")
+    hub.stop()
+    shutil.move(hub.directory / "ca", hub.root / "safe")
+    assert "Put `ca` back" in hub.refusal(*hub.setup)
+
+    shutil.move(hub.root / "safe", hub.directory / "ca")
+    hub.start()
+    assert hub.request("GET", "/api/v1/nodes", token).ok
+
+
 def test_refusals_say_what_to_change_and_create_nothing(hub):
     options = [f"--dir={hub.directory}", "--foreground"]
     assert "--agree-terms" in hub.refusal(*hub.setup, "--acme-directory=https://localhost:1/dir")

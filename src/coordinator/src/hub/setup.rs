@@ -126,6 +126,14 @@ impl Setup<'_> {
     ) -> Result<bool, CliError> {
         let directory = self.directory;
         if !directory.cluster.is_complete() {
+            // An interrupted setup has no data yet.
+            if directory.replica(&earlier.host).join("data").exists() {
+                return Err(CliError::Rejected(format!(
+                    "{} has the data of a hub, but its folder `ca` is missing or incomplete. Nothing was changed. \
+                     Put `ca` back; or stop the hub, move the whole folder away, and use --recover",
+                    directory.path.display()
+                )));
+            }
             return Ok(false);
         }
         let has_other_kit = kit.is_some() && directory.cluster.kit()?.as_ref() != kit;
