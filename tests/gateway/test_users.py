@@ -165,3 +165,20 @@ def test_removal_asks_about_the_files_and_a_successor_needs_consent(network, gat
     refusal = attempt(network, "user", "add", name).stderr
     assert "has deleted files" in refusal
     assert "has files" not in refusal
+
+
+def test_mirrors_are_watched_until_the_last_user_of_their_folder_is_removed(network, gateway, anna, name):
+    def watched():
+        mirrors = network.command("notify", "mirrors")["items"]
+        return [mirror["folder"] for mirror in mirrors if mirror["folder"].startswith(name)]
+
+    neighbour = User.added(network, gateway, f"{name}x")
+    for owner in (anna, neighbour):
+        mirror = {"folder": f"{owner.folder}Pictures/", "period": "1d"}
+        api(network, owner.token, "POST", "mirrors", mirror).raise_for_status()
+
+    User.added(network, gateway, f"{name}-partner", f"--folder={name}", "--use-existing-folder")
+    network.command("user", "remove", f"{name}-partner", "--files=keep")
+    assert watched() == [f"{name}/Pictures/", f"{name}x/Pictures/"]
+    network.command("user", "remove", name, "--files=keep")
+    assert watched() == [f"{name}x/Pictures/"]

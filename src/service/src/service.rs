@@ -60,7 +60,6 @@ impl Service {
         let copies = Copies::new(&base, &placement);
         let nodes = Nodes::new(&base, &access, &placement, &copies);
         let files = Files::new(&base, &access, &keys, &placement, &nodes);
-        let users = Users::new(&base, &access, &files);
         let repair = Repairer::new(&base, &placement, &nodes);
         let drains = Drains::new(&base, &placement, &repair);
         let node_backups = NodeBackups::new(&base, &keys, &placement, backup_settings.on_nodes.take());
@@ -69,6 +68,7 @@ impl Service {
             &base, &access, &keys, &watch, &placement, &copies, &nodes, &files, &repair, &drains, &directory,
         );
         let monitoring = Monitoring::new(&base, &repair, &health);
+        let users = Users::new(&base, &access, &files, &monitoring);
         let backups = Backups::new(&base, &repair, backup_settings);
         let cluster = Cluster::new(&base, &access, &nodes, &repair);
         Self {

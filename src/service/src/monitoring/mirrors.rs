@@ -130,6 +130,20 @@ impl Monitoring {
         let index = self.delete(start + &rest, &context).await?;
         Ok(At { index, value: () })
     }
+
+    /// Ends the watch over all mirrors in a top-level folder.
+    pub(crate) async fn forget_mirrors_in(
+        &self,
+        folder: &str,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        let (start, _) = row_id(folder);
+        let mirrors = self.records(&start, context).await?.value;
+        for (rest, _) in mirrors {
+            self.delete(format!("{start}{rest}"), context).await?;
+        }
+        Ok(())
+    }
 }
 
 /// Reports the mirrors that have not succeeded for two periods.

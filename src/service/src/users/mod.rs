@@ -16,12 +16,14 @@ use crate::base::{
     Base, ListPage, PageQuery, RequestContext, ServiceError, decode_token, encode_token, validate,
 };
 use crate::files::Files;
+use crate::monitoring::Monitoring;
 
 /// Users and their credentials.
 pub struct Users {
     base: Arc<Base>,
     access: Arc<Access>,
     files: Arc<Files>,
+    monitoring: Arc<Monitoring>,
 }
 
 const fn refusal<T>(reason: String) -> Result<T, ServiceError> {
@@ -29,11 +31,17 @@ const fn refusal<T>(reason: String) -> Result<T, ServiceError> {
 }
 
 impl Users {
-    pub(crate) fn new(base: &Arc<Base>, access: &Arc<Access>, files: &Arc<Files>) -> Arc<Self> {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        access: &Arc<Access>,
+        files: &Arc<Files>,
+        monitoring: &Arc<Monitoring>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             base: Arc::clone(base),
             access: Arc::clone(access),
             files: Arc::clone(files),
+            monitoring: Arc::clone(monitoring),
         })
     }
 

@@ -5,7 +5,6 @@ use zephyrfs_core::Rejection;
 use zephyrfs_core::command::{PAGE, UserStep};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, Stage};
-use zephyrfs_core::row::User;
 use zephyrfs_proto::rest::{UserFiles, UserRemoval};
 use zephyrfs_runtime::clock;
 
@@ -33,8 +32,15 @@ impl Users {
         context
             .scope
             .describe(format_args!("user {}, files: {files:?}", user.name));
-        if files == UserFiles::Delete {
-            self.check_sole_user(&user).await?;
+        let mut others = self.holders_of(&user.folder).await?;
+        others.remove(&user.name);
+        if files == UserFiles::Delete
+            && let Some(other) = others.first()
+        {
+            return refusal(format!(
+                "{other} uses the folder {} too, so nothing was changed; keep the files, or end that access first",
+                user.folder
+            ));
         }
 
         self.access.change_user(&user, UserStep::Close, &context).await?;
@@ -42,6 +48,10 @@ impl Users {
         for tokens in self.tokens_of(&user).await?.chunks(PAGE) {
             let step = UserStep::Revoke(tokens.iter().map(|(id, _)| id.clone()).collect());
             index = self.access.change_user(&user, step, &context).await?;
+        }
+        // In a shared folder, a mirror may be that of someone else.
+        if others.is_empty() {
+            self.monitoring.forget_mirrors_in(&user.folder, &context).await?;
         }
         let value = match files {
             UserFiles::Delete => self.delete_files(&user.folder, &context).await?,
@@ -55,18 +65,6 @@ impl Users {
         }
         self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value })
-    }
-
-    async fn check_sole_user(&self, user: &User) -> Result<(), ServiceError> {
-        let mut holders = self.holders_of(&user.folder).await?;
-        holders.remove(&user.name);
-        match holders.first() {
-            None => Ok(()),
-            Some(other) => refusal(format!(
-                "{other} uses the folder {} too, so nothing was changed; keep the files, or end that access first",
-                user.folder
-            )),
-        }
     }
 
     /// Deletes the files of a folder for a part of the request's time.
