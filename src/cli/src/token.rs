@@ -7,7 +7,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use zephyrfs_cipher::key_folder_of;
 use zephyrfs_proto::rest::{CreateTokenRequest, CreatedToken, Success, TokenRecord};
-use zephyrfs_tls::{Role, token_id};
+use zephyrfs_tls::{Role, SIGN_IN_SUFFIX, token_id};
 
 use crate::arguments::{ClientArgs, ListArgs, WriteArgs};
 use crate::display;
@@ -142,7 +142,7 @@ async fn sign_in(valid_for: Duration, session: &mut Session<'_>) -> Result<(), C
         &caller.name
     };
     let request = CreateTokenRequest {
-        name: format!("{owner} in a browser"),
+        name: format!("{owner}{SIGN_IN_SUFFIX}"),
         role: Role::Operator.as_str().to_owned(),
         valid_for: Some(format!("{}s", valid_for.as_secs())),
         ..CreateTokenRequest::default()

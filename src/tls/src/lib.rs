@@ -55,5 +55,5 @@ pub use loaded::{Port, Validity};
 pub use role::{Extent, GATEWAY_CREDENTIAL, Grant, Permission, Role};
 pub use rustls::ClientConfig;
 pub use subject::{ORGANIZATION_PREFIX, REPLICA, Subject, serial_number};
-pub use token::{InvalidToken, PREFIX as TOKEN_PREFIX, Token, secret_digest, token_id};
+pub use token::{InvalidToken, PREFIX as TOKEN_PREFIX, SIGN_IN_SUFFIX, Token, secret_digest, token_id};
 pub use voucher::{SignedVoucher, Voucher};

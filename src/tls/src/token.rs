@@ -19,6 +19,9 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 /// search for leaked ones.
 pub const PREFIX: &str = "zfs_";
 
+/// The end of the name of a token from `coordinator token sign-in`. The status page has this text too.
+pub const SIGN_IN_SUFFIX: &str = " in a browser";
+
 /// A secret that identifies a client. It is never shown.
 #[derive(Clone)]
 pub struct Token(Arc<Source>);

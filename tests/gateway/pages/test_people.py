@@ -100,6 +100,18 @@ def test_signing_out_of_the_file_manager_ends_the_operators_link(page, network, 
     page.until(lambda: operator.call("GET", "/api/account").status_code == 401, "the end of the link")
 
 
+def test_lasting_token_with_the_name_of_a_sign_in_outlasts_signing_out(page, network, gateway):
+    token = network.command("token", "create", "ana in a browser", "--role=operator")["token"]
+    operator = User(gateway.http, "", token)
+    assert not operator.call("GET", "/api/account").json()["is_operators_sign_in"]
+
+    page.get(f"{network.endpoint}/#token={token}")
+    page.shows("People")
+    page.press("Sign out")
+    page.shows("This cluster needs a token")
+    assert "ana in a browser" in [listed["name"] for listed in network.command("token", "list")["items"]]
+
+
 def test_retention_of_one_user_does_not_change_the_suggestion_for_others(page):
     with deployed(BINARIES, "coordinator.keep_deleted=1h", is_secure=True) as network:
         network.run("coordinator", "user", "add", "anna", "--keep-deleted=7d", *network.operator)

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use zephyrfs_proto::rest::{CallerRecord, CreateCredentialRequest, CredentialKind};
 use zephyrfs_server::parameters::{Place, Route};
-use zephyrfs_tls::token_id;
+use zephyrfs_tls::{SIGN_IN_SUFFIX, token_id};
 
 use super::api::{answer, receive};
 use super::routes::RouteTable;
@@ -45,7 +45,7 @@ pub(super) async fn manages_credentials(files: &CallerFiles) -> Result<bool> {
 
 /// Returns true for the short-lived token from `coordinator token sign-in`.
 pub(super) fn is_operators_sign_in(caller: &CallerRecord) -> bool {
-    caller.is_operator && caller.name.ends_with(" in a browser")
+    caller.is_operator && caller.expires_at.is_some() && caller.name.ends_with(SIGN_IN_SUFFIX)
 }
 
 /// Its link is in the browser's history, and opens all files.

@@ -49,7 +49,8 @@ export function signInWithLink() {
 /** Returns true if the token is from `coordinator token sign-in`. No program depends on such a token, so signing out revokes it. */
 function isSignIn() {
   const { caller } = state;
-  return Boolean(caller?.is_operator && caller.name.endsWith(" in a browser") && token.get()?.startsWith("zfs_"));
+  if (!caller?.is_operator || !caller.expires_at) return false;
+  return caller.name.endsWith(" in a browser") && Boolean(token.get()?.startsWith("zfs_"));
 }
 
 /**
