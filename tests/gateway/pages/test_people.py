@@ -100,6 +100,17 @@ def test_signing_out_of_the_file_manager_ends_the_operators_link(page, network, 
     page.until(lambda: operator.call("GET", "/api/account").status_code == 401, "the end of the link")
 
 
+def test_operator_leaves_the_file_manager_although_the_sign_in_cannot_be_ended(page, network, gateway):
+    token = network.run("coordinator", "token", "sign-in", *network.operator).strip().split("#token=")[1]
+    page.get(User(gateway.http, "", token).link)
+    page.shows("Upload files")
+    page.execute_script("window.fetch = () => Promise.reject(new TypeError('offline'))")
+    page.press("Sign out")
+    page.shows("Its link works until it expires.")
+    page.press("Sign out of this browser")
+    page.shows("Choose the token file")
+
+
 def test_lasting_token_with_the_name_of_a_sign_in_outlasts_signing_out(page, network, gateway):
     token = network.command("token", "create", "ana in a browser", "--role=operator")["token"]
     operator = User(gateway.http, "", token)

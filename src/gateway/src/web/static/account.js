@@ -5,7 +5,7 @@ import { choose } from "./dialogs.js";
 import { escaped, size } from "./format.js";
 import { html, nothing } from "./html.js";
 import { childOf } from "./names.js";
-import { area, button, field, guarded, redraw, time } from "./parts.js";
+import { area, button, explain, field, guarded, redraw, time } from "./parts.js";
 
 const TOKEN = "token";
 const MAX_TOKEN_FILE = 100_000;
@@ -154,12 +154,18 @@ async function agreesToSwitch(known) {
   return Boolean(await choose("Switch the account?", html`<p>${text}</p>`, ["Switch"]));
 }
 
+/** An outage must not keep an operator's token in a borrowed browser. @param {unknown} error */
+function confirmLocalSignOut(error) {
+  const content = html`<p>${explain(error)}</p><p>Its link works until it expires.</p>`;
+  return choose("The sign-in could not be ended", content, ["Sign out of this browser"]);
+}
+
 export async function signOut() {
   try {
     if (account.is_operators_sign_in) await call("DELETE", address("api/sign-in"));
   } catch (error) {
     // The sign-in may have ended already.
-    if (!hasStatus(error, 401)) throw error;
+    if (!hasStatus(error, 401) && !(await confirmLocalSignOut(error))) return;
   }
   localStorage.clear();
   // On a hub, the status page has this origin too, and keeps its token there.
