@@ -13,6 +13,18 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+/// Domains that home routers and local networks give to their machines.
+pub const HOME_DOMAINS: [&str; 8] = [
+    "fritz.box",
+    "home",
+    "home.arpa",
+    "internal",
+    "lan",
+    "local",
+    "localdomain",
+    "speedport.ip",
+];
+
 /// Bounds memory and threads.
 const MAX_NAMES: usize = 4_096;
 

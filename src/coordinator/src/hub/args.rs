@@ -10,6 +10,7 @@ use zephyrfs_cli::question::{ask, confirm};
 use zephyrfs_client::Url;
 use zephyrfs_hub::{AcmeServer, CertificateSource, LETS_ENCRYPT};
 use zephyrfs_runtime::text;
+use zephyrfs_tls::dns::HOME_DOMAINS;
 use zephyrfs_tls::{read_certificates, to_pem};
 
 use super::directory::HubDirectory;
@@ -19,19 +20,6 @@ use crate::tools::RecoveryArgs;
 const HTTPS_PORT: u16 = 443;
 const CERTIFICATE: &str = "Public certificate";
 const RECOVERY: &str = "Recovery";
-
-/// Domains in which no public CA issues certificates.
-const PRIVATE_DOMAINS: [&str; 9] = [
-    "fritz.box",
-    "home",
-    "home.arpa",
-    "internal",
-    "lan",
-    "local",
-    "localdomain",
-    "localhost",
-    "speedport.ip",
-];
 
 /// Make this server the hub of a network, with the file manager, S3, the status page and a relay on one port
 ///
@@ -121,10 +109,11 @@ fn https_url(text: &str) -> Result<String, &'static str> {
         .ok_or("write a URL that starts with https://")
 }
 
+/// Returns true for a name that no public CA issues a certificate for.
 fn is_private_name(host: &str) -> bool {
-    let is_below = |domain: &&str| host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'));
+    let is_below = |domain: &str| host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'));
     let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    is_address || !host.contains('.') || PRIVATE_DOMAINS.iter().any(is_below)
+    is_address || !host.contains('.') || is_below("localhost") || HOME_DOMAINS.into_iter().any(is_below)
 }
 
 impl HubCommand {

@@ -7,26 +7,19 @@ use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use zephyrfs_server::http::{is_this_machine, name_in};
 use zephyrfs_tls::Certificates;
+use zephyrfs_tls::dns::HOME_DOMAINS;
 
 use crate::failure::{Code, Failure, Result, log_refused_host};
 use crate::files::text;
 
-/// Domains that are never the name of one machine, so that the label before them is no bucket.
-const TOP_DOMAINS: [&str; 15] = [
+/// Like [`HOME_DOMAINS`], these are never the name of one machine, so the label before them is no bucket.
+const TOP_DOMAINS: [&str; 7] = [
     "com",
     "containers.internal",
     "docker.internal",
     "example",
-    "fritz.box",
-    "home",
-    "home.arpa",
-    "internal",
-    "lan",
-    "local",
-    "localdomain",
     "net",
     "org",
-    "speedport.ip",
     "test",
 ];
 
@@ -63,7 +56,8 @@ fn may_have_bucket(name: &str) -> bool {
     let is_s3_of_domain = first == "s3" && rest.split('.').count() <= 2;
     let is_kubernetes_service = name.split('.').nth(2) == Some("svc");
     let is_in_tailnet = below(rest, "ts.net").is_some_and(|tailnet| !tailnet.contains('.'));
-    !(is_address || is_in_tailnet || is_s3_of_domain || is_kubernetes_service || TOP_DOMAINS.contains(&rest))
+    let is_in_top_domain = TOP_DOMAINS.contains(&rest) || HOME_DOMAINS.contains(&rest);
+    !(is_address || is_in_tailnet || is_s3_of_domain || is_kubernetes_service || is_in_top_domain)
 }
 
 impl S3Hosts {
