@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use tokio::time::sleep;
 use zephyrfs_proto::coordinator::{Directory, ListedReplica};
+use zephyrfs_runtime::errors::root_cause;
 use zephyrfs_tls::{ClientConfig, ClientFiles, Credentials, TrustedAuthorities};
 
 use crate::attempt::http_client;
@@ -168,10 +169,9 @@ pub async fn read_directory(url: &str, user_agent: &str, tls: ClientConfig) -> R
     let access = Access { tls, token: None };
     let client =
         http_client(user_agent, TIMEOUT, Duration::ZERO, &access).map_err(|error| error.to_string())?;
-    fetch_directory(&client, url).await.map_err(|error| {
-        let causes = std::iter::successors(Some(&*error as &dyn std::error::Error), |error| error.source());
-        causes.last().map(ToString::to_string).unwrap_or_default()
-    })
+    fetch_directory(&client, url)
+        .await
+        .map_err(|error| root_cause(&*error))
 }
 
 async fn fetch_directory(

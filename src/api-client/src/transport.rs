@@ -1,6 +1,5 @@
 //! Delivery of requests: over the network, or through a [`Transport`] of the caller.
 
-use std::error::Error;
 use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,6 +10,7 @@ use http_body_util::BodyExt as _;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::{RequestBuilder, Response};
 use tonic::body::Body;
+use zephyrfs_runtime::errors::root_cause;
 use zephyrfs_tls::dns;
 
 /// Replaces the network, for example with a simulated one. It carries HTTP and gRPC requests, and has no credentials.
@@ -91,14 +91,6 @@ impl Http {
             .map(|body| reqwest::Body::wrap_stream(body.into_data_stream()))
             .into())
     }
-}
-
-/// The outer errors only say that a request failed.
-pub(crate) fn root_cause(mut error: &dyn Error) -> String {
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }
 
 impl From<reqwest::Error> for TransportError {

@@ -1,6 +1,5 @@
 //! Orders a certificate from a public CA (ACME, RFC 8555).
 
-use std::error::Error as _;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -10,6 +9,7 @@ use instant_acme::{
     OrderStatus, Problem, RetryPolicy,
 };
 use serde::{Deserialize, Serialize};
+use zephyrfs_runtime::errors::root_cause;
 use zephyrfs_runtime::text;
 use zephyrfs_tls::{Issued, write_whole};
 
@@ -169,16 +169,11 @@ impl Attempt<'_> {
         }
     }
 
+    #[allow(clippy::needless_pass_by_value, reason = "`map_err` passes errors by value")]
     fn failed(&self, error: instant_acme::Error) -> CertificateError {
-        // The outer errors only say that a request has failed.
-        let innermost = std::iter::successors(error.source(), |cause| (*cause).source()).last();
-        let reason = match (innermost.map(ToString::to_string), error) {
-            (Some(cause), _) => cause,
-            (None, error) => error.to_string(),
-        };
         CertificateError::Acme {
             directory: self.server.directory.clone(),
-            reason,
+            reason: root_cause(&error),
         }
     }
 }

@@ -5,6 +5,7 @@
 pub mod clock;
 pub mod direct;
 pub mod duration;
+pub mod errors;
 pub mod files;
 pub mod home;
 pub mod interfaces;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::http::HeaderValue;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
+use zephyrfs_runtime::errors::root_cause;
 use zephyrfs_runtime::{Throttle, clock};
 
 use crate::node::Node;
@@ -62,7 +63,7 @@ impl Readiness {
             loop {
                 let problem = if let Err(error) = self.check(&url).await {
                     correct_since = None;
-                    let error = describe(&*error);
+                    let error = root_cause(&*error);
                     if began.elapsed() > dns_ttl * 2 && warnings.allows(clock::now()) {
                         tracing::warn!(
                             address = url,
@@ -105,9 +106,4 @@ impl Readiness {
             Err("another server answers there".into())
         }
     }
-}
-
-/// Returns the innermost cause, because the outer ones only repeat the URL.
-fn describe(error: &(dyn Error + 'static)) -> String {
-    error.source().map_or_else(|| error.to_string(), describe)
 }

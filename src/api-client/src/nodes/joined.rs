@@ -14,11 +14,12 @@ use tonic::body::Body;
 use tower::service_fn;
 use tower::util::BoxCloneSyncService;
 use zephyrfs_proto::coordinator::IssueTicketsResponse;
+use zephyrfs_runtime::errors::root_cause;
 use zephyrfs_tls::{Connector, PeerStream, for_joined_node};
 
 use super::dialer::Dialer;
 use super::pools::{Keeping, Pools};
-use crate::transport::{Http, root_cause};
+use crate::transport::Http;
 use crate::{ClientError, Transport, TransportError};
 
 /// Nodes whose connections are kept.

@@ -3,7 +3,6 @@
 //! They are signed, so the coordinator only needs the public keys of the provider. It fetches them regularly, and when none of them
 //! verifies a token. It keeps them while the provider is unreachable.
 
-use std::error::Error;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -19,6 +18,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_runtime::clock;
+use zephyrfs_runtime::errors::root_cause;
 use zephyrfs_service::{Credential, Identity};
 use zephyrfs_tls::{ClientFiles, Grant, TlsError};
 
@@ -317,8 +317,7 @@ fn decode<T: DeserializeOwned>(part: &str) -> Result<T, Denied> {
 
 /// Returns the innermost cause of a failed request, with advice if that is the certificate.
 fn causes(error: &reqwest::Error) -> String {
-    let causes = std::iter::successors(Some(error as &dyn Error), |error| (*error).source());
-    let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+    let cause = root_cause(error);
     let advice = if cause.contains("UnknownIssuer") {
         "; set auth.oidc_ca_file to its CA certificate"
     } else {

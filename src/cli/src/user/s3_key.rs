@@ -6,6 +6,7 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use zephyrfs_client::ClientFiles;
 use zephyrfs_proto::rest::{CreateCredentialRequest, CredentialKind};
+use zephyrfs_runtime::errors::root_cause;
 
 use crate::display::{self, escaped};
 use crate::exit::CliError;
@@ -81,7 +82,7 @@ async fn fetch_key(gateway: &str, token: &str, trusted: ClientFiles) -> Result<A
         let client = builder
             .timeout(TIMEOUT)
             .build()
-            .map_err(|error| describe(&error))?;
+            .map_err(|error| root_cause(&error))?;
         let post = client.post(&url).bearer_auth(token);
         Ok(post.header("content-type", "application/json").body("{}"))
     };
@@ -89,17 +90,11 @@ async fn fetch_key(gateway: &str, token: &str, trusted: ClientFiles) -> Result<A
     if trusted.ca.is_some() && sent.as_ref().is_err_and(reqwest::Error::is_connect) {
         sent = request(&ClientFiles::default())?.send().await;
     }
-    let response = sent.map_err(|error| describe(&error))?;
+    let response = sent.map_err(|error| root_cause(&error))?;
     let status = response.status();
-    let body = response.bytes().await.map_err(|error| describe(&error))?;
+    let body = response.bytes().await.map_err(|error| root_cause(&error))?;
     serde_json::from_slice(&body).map_err(|_| {
         let start: String = String::from_utf8_lossy(&body).chars().take(300).collect();
         format!("{status} {start}")
     })
-}
-
-/// The innermost error has the cause.
-fn describe(error: &reqwest::Error) -> String {
-    let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
-    causes.last().map(ToString::to_string).unwrap_or_default()
 }

@@ -2,7 +2,6 @@
 //!
 //! Errors are texts for operators and other receivers. They never contain the URL, or text from the server, which may repeat it.
 
-use std::error::Error;
 use std::time::Duration;
 
 use reqwest::header::CONTENT_TYPE;
@@ -13,6 +12,7 @@ use tokio::task::spawn_blocking;
 use zephyrfs_core::health::Severity;
 use zephyrfs_core::health::messages::Message;
 use zephyrfs_core::row::{News, Receiver, ReceiverKind};
+use zephyrfs_runtime::errors::root_cause;
 use zephyrfs_tls::ClientFiles;
 
 use super::mail::MailRoute;
@@ -174,14 +174,6 @@ async fn exchange(request: RequestBuilder) -> Result<(), String> {
     } else {
         Err(format!("it answers with status {}", status.as_u16()))
     }
-}
-
-/// Returns the innermost error, such as "Connection refused". The outer ones say less.
-pub(super) fn root_cause(mut error: &dyn Error) -> String {
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }
 
 #[cfg(test)]

@@ -11,8 +11,7 @@ use percent_encoding::percent_decode_str;
 use reqwest::Url;
 use tokio::task::spawn_blocking;
 use zephyrfs_core::health::messages::Message;
-
-use super::destination::root_cause;
+use zephyrfs_runtime::errors::root_cause;
 
 type Transport = AsyncSmtpTransport<Tokio1Executor>;
 
