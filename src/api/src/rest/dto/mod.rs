@@ -22,8 +22,13 @@ use crate::rest::span::parse_span;
 
 /// List of the items with the id that the request names: one or none.
 pub(super) fn list_of<T>(item: Option<T>) -> List<T> {
+    whole_list(item.into_iter().collect())
+}
+
+/// List that has no further pages.
+pub(super) const fn whole_list<T>(items: Vec<T>) -> List<T> {
     List {
-        items: item.into_iter().collect(),
+        items,
         next_page_token: None,
     }
 }

@@ -5,7 +5,9 @@ use axum::http::StatusCode;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 use crate::rest::api_error::ApiError;
-use crate::rest::dto::{CountDropRequest, CreateLinkRequest, ErrorBody, Id, LinkRecord, List, Success};
+use crate::rest::dto::{
+    CountDropRequest, CreateLinkRequest, ErrorBody, Id, LinkRecord, List, Success, whole_list,
+};
 use crate::rest::request::{IdempotencyParams, JsonBody, PathId, WriteContext};
 use crate::rest::response::{ApiResult, respond};
 use crate::rest::span::parse_span;
@@ -49,10 +51,7 @@ async fn list(
     State(state): State<RestState>,
     WriteContext(context): WriteContext,
 ) -> ApiResult<List<LinkRecord>> {
-    respond(state.service.access.list_links(context).await, |items| List {
-        items,
-        next_page_token: None,
-    })
+    respond(state.service.access.list_links(context).await, whole_list)
 }
 
 /// Check a link

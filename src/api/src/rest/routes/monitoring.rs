@@ -9,7 +9,7 @@ use zephyrfs_service::Limits;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
     AddReceiverRequest, AnnounceMirrorRequest, ErrorBody, FileId, FilePrefix, Id, List, MassChangeRecord,
-    MirrorRecord, ReceiverRecord, Success,
+    MirrorRecord, ReceiverRecord, Success, whole_list,
 };
 use crate::rest::request::{
     FreshnessParams, FromQuery, JsonBody, PathId, Query, QueryPairs, ReadContext, WriteContext,
@@ -43,13 +43,6 @@ fn span(field: &str, text: &str) -> Result<Duration, ApiError> {
         ))
     };
     parse_span(text).ok_or_else(invalid)
-}
-
-const fn whole_list<T>(items: Vec<T>) -> List<T> {
-    List {
-        items,
-        next_page_token: None,
-    }
 }
 
 /// Add a receiver of messages about problems

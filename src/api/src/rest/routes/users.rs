@@ -9,7 +9,7 @@ use super::lists::PageParams;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{
     AddUserRequest, CreateCredentialRequest, CreatedCredential, CredentialRecord, ErrorBody, Id, List,
-    Success, UserFiles, UserRecord, UserRemoval,
+    Success, UserFiles, UserRecord, UserRemoval, whole_list,
 };
 use crate::rest::request::{
     FreshnessParams, FromQuery, IdempotencyParams, JsonBody, PathId, Query, QueryPairs, ReadContext,
@@ -170,12 +170,7 @@ async fn list_own(
     State(state): State<RestState>,
     ReadContext(context): ReadContext,
 ) -> ApiResult<List<CredentialRecord>> {
-    respond(state.service.users.own_credentials(&context).await, |items| {
-        List {
-            items,
-            next_page_token: None,
-        }
-    })
+    respond(state.service.users.own_credentials(&context).await, whole_list)
 }
 
 /// Revoke a credential of the caller's user
