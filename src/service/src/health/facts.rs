@@ -108,3 +108,19 @@ fn are_all_on_this_host(nodes: &NodeMap) -> bool {
             .is_some_and(|host| own == host.as_str())
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use zephyrfs_core::units::{Millis, Timestamp};
+
+    use super::month_of;
+
+    #[test]
+    fn month_is_that_of_the_calendar() {
+        // 2024-02-10T06:00:00Z, in a month of 29 days.
+        let month = month_of(Timestamp::from_millis(1_707_544_800_000));
+        let hour = Millis::from_seconds(3_600);
+        assert_eq!(month.elapsed, hour.times(9 * 24 + 6));
+        assert_eq!(month.left, hour.times(19 * 24 + 18));
+    }
+}
