@@ -549,6 +549,10 @@ pub struct FileRecord {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    /// Not set unless it was written with versioning or has a lock.
+    #[prost(message, optional, tag = "13")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object_version: ::core::option::Option<ObjectVersion>,
 }
 /// A chunk of a file.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -747,6 +751,10 @@ pub struct FileSummary {
     #[serde(default)]
     #[schema(required)]
     pub digests: ::prost::alloc::string::String,
+    /// Not set unless it was written with versioning or has a lock.
+    #[prost(message, optional, tag = "15")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub object_version: ::core::option::Option<ObjectVersion>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetNodeRequest {
@@ -2780,6 +2788,10 @@ pub struct UploadCommit {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub deferred: ::core::option::Option<DeferredBegin>,
+    /// Where versioning is on, even equal content becomes a new version.
+    #[prost(message, optional, tag = "9")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_version: ::core::option::Option<NewVersion>,
 }
 /// The rules that a write asks for. Each has a refusal of its own.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -2849,6 +2861,10 @@ pub struct CommittedUpload {
     #[serde(default)]
     #[schema(required)]
     pub outcome: ::prost::alloc::string::String,
+    /// Id of the file's version. Not set without versioning.
+    #[prost(string, optional, tag = "3")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version_id: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// An upload to abort.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3027,6 +3043,11 @@ pub struct PurgeVersionsRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub page_token: ::core::option::Option<::prost::alloc::string::String>,
+    /// Also purge versions that have only a governance lock.
+    #[prost(bool, tag = "5")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
+    pub bypass_governance: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3064,6 +3085,10 @@ pub struct PurgeVersionsResponse {
     #[serde(default)]
     #[schema(required)]
     pub other_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Number of versions that stay, because they are locked. Not set if there are none.
+    #[prost(int64, optional, tag = "8")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locked_versions: ::core::option::Option<i64>,
 }
 /// A file to make of stored content.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3162,6 +3187,10 @@ pub struct ComposeFileRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub renames_folder: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in a commit.
+    #[prost(message, optional, tag = "22")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub new_version: ::core::option::Option<NewVersion>,
 }
 /// A current file, one of its versions, or an upload of the target.
 #[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
@@ -3203,6 +3232,10 @@ pub struct ComposeFileResponse {
     #[serde(default)]
     #[schema(required)]
     pub outcome: ::prost::alloc::string::String,
+    /// As for the commit of an upload.
+    #[prost(string, optional, tag = "4")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version_id: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListFolderRequest {
@@ -3453,6 +3486,81 @@ pub struct SetPolicyRequest {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(default)]
     pub history_budget: ::core::option::Option<i64>,
+    /// Versioning and locks. An empty text clears a setting.
+    #[prost(message, optional, tag = "12")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub versions: ::core::option::Option<VersionSettings>,
+}
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VersionSettings {
+    /// `on` gives each write a version id, and lists earlier versions. `lockable` also lets clients lock them. `suspended` and `off` give
+    /// new files the id `null`, and `suspended` marks deletions.
+    #[prost(string, optional, tag = "1")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub versioning: ::core::option::Option<::prost::alloc::string::String>,
+    /// Time for which a listed version stays listed once it is replaced or deleted, such as `90d`. Default: for ever.
+    #[prost(string, optional, tag = "2")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_versions: ::core::option::Option<::prost::alloc::string::String>,
+    /// Time for which each new version is locked, such as `30d`; `0s` for no lock.
+    #[prost(string, optional, tag = "3")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock_for: ::core::option::Option<::prost::alloc::string::String>,
+    /// Mode of that lock: `governance` (the default) or `compliance`.
+    #[prost(string, optional, tag = "4")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lock_mode: ::core::option::Option<::prost::alloc::string::String>,
+    /// Longest lock that others than operators may ask for. Default: a year, or `lock_for` if that is longer.
+    #[prost(string, optional, tag = "5")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_lock: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// A version as S3 shows it.
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ObjectVersion {
+    /// `null` if it was written without versioning.
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    #[schema(required)]
+    pub id: ::prost::alloc::string::String,
+    /// Null if it has none. It may have ended.
+    #[prost(message, optional, tag = "2")]
+    #[serde(default)]
+    #[schema(required)]
+    pub retention: ::core::option::Option<RetentionLock>,
+    /// It has a legal hold.
+    #[prost(bool, tag = "3")]
+    #[serde(default)]
+    #[schema(required)]
+    pub is_held: bool,
+}
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetentionLock {
+    /// `governance` or `compliance`.
+    #[prost(string, tag = "1")]
+    #[serde(default)]
+    pub mode: ::prost::alloc::string::String,
+    /// Its end in Unix milliseconds. Time in which the cluster does not run delays that.
+    #[prost(int64, tag = "2")]
+    #[serde(default)]
+    pub until_millis: i64,
+}
+#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[serde(deny_unknown_fields)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NewVersion {
+    /// Takes the place of the folder's default lock.
+    #[prost(message, optional, tag = "1")]
+    #[serde(default)]
+    pub retention: ::core::option::Option<RetentionLock>,
+    /// Give it a legal hold.
+    #[prost(bool, tag = "2")]
+    #[serde(default)]
+    pub is_held: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovePolicyRequest {
@@ -3665,6 +3773,10 @@ pub struct FilePolicy {
     #[serde(default)]
     #[schema(required)]
     pub includes_file: bool,
+    /// Not set if it has none of these settings.
+    #[prost(message, optional, tag = "21")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub versions: ::core::option::Option<VersionSettings>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LearnClusterRequest {}

@@ -86,6 +86,24 @@ const RARE_LISTS: [&str; 5] = [
     "IssueTicketsResponse.shard_holders",
 ];
 
+/// Optional fields that are left out of JSON unless they are set.
+const RARE_VALUES: [&str; 14] = [
+    "CommittedUpload.version_id",
+    "ComposeFileRequest.new_version",
+    "ComposeFileResponse.version_id",
+    "FilePolicy.versions",
+    "FileRecord.object_version",
+    "FileSummary.object_version",
+    "PurgeVersionsResponse.locked_versions",
+    "SetPolicyRequest.versions",
+    "UploadCommit.new_version",
+    "VersionSettings.keep_versions",
+    "VersionSettings.lock_for",
+    "VersionSettings.lock_mode",
+    "VersionSettings.max_lock",
+    "VersionSettings.versioning",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     let mut public = protox::compile(["zephyrfs/coordinator.proto"], ["."])?;
     let out = PathBuf::from(
@@ -107,6 +125,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     for (field, is_unset) in [
         ("recursive", "std::ops::Not::not"),
+        ("bypass_governance", "std::ops::Not::not"),
         ("page_token", "Option::is_none"),
     ] {
         builder = builder.field_attribute(
@@ -185,6 +204,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             "WriteRules",
             "PurgeVersionsRequest",
             "CreateInvitationRequest",
+            "NewVersion",
+            "VersionSettings",
         ]
         .contains(&message.name())
         {
@@ -192,12 +213,16 @@ fn main() -> Result<(), Box<dyn Error>> {
             builder = builder.message_attribute(&path, "#[serde(deny_unknown_fields)]");
         }
         for field in &message.field {
-            if RARE_LISTS.contains(&format!("{}.{}", message.name(), field.name()).as_str()) {
+            let name = format!("{}.{}", message.name(), field.name());
+            if RARE_VALUES.contains(&name.as_str()) {
+                let attribute = r#"#[serde(default, skip_serializing_if = "Option::is_none")]"#;
+                builder = builder.field_attribute(format!("{path}.{}", field.name()), attribute);
+            } else if RARE_LISTS.contains(&name.as_str()) {
                 let attribute = r#"#[serde(default, skip_serializing_if = "Vec::is_empty")]"#;
                 builder = builder.field_attribute(format!("{path}.{}", field.name()), attribute);
             } else if marker.trim() == REQUEST_MARKER {
                 builder = builder.field_attribute(format!("{path}.{}", field.name()), "#[serde(default)]");
-            } else if !KEY_FIELDS.contains(&format!("{}.{}", message.name(), field.name()).as_str()) {
+            } else if !KEY_FIELDS.contains(&name.as_str()) {
                 let path = format!("{path}.{}", field.name());
                 builder = builder.field_attribute(path, "#[serde(default)] #[schema(required)]");
             }

@@ -58,6 +58,9 @@ pub struct FileChange {
     /// The prefix of the folder that is deleted or renamed as a whole. Leave it out once an earlier request has moved one of its files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub folder: Option<String>,
+    /// Where versioning is on, a deletion leaves a marker even if the file does not exist, and the result names the marker.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub always_mark: bool,
 }
 
 impl FileChange {
@@ -71,6 +74,7 @@ impl FileChange {
             replaces: None,
             allow_weaker_policy: false,
             folder: None,
+            always_mark: false,
         }
     }
 
@@ -103,6 +107,9 @@ pub struct ChangedFile {
     /// In the dry run of a move, the quota of the source.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_quota: Option<FileQuota>,
+    /// Id of the version or the marker that the change has made. Missing without versioning.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version_id: Option<String>,
 }
 
 /// Files to look up.

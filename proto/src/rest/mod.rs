@@ -24,6 +24,7 @@ mod sharing;
 mod transfers;
 mod users;
 mod values;
+mod versions;
 
 pub use batches::*;
 pub use changes::*;
@@ -39,6 +40,7 @@ pub use sharing::*;
 pub use transfers::*;
 pub use users::*;
 pub use values::{Object, WholeNumber};
+pub use versions::*;
 
 pub use crate::coordinator::{
     CheckStopResponse, ChunkDetails, DataSummary, FileHealth, FindChunkLocationsResponse,

@@ -279,6 +279,7 @@ impl<'w> Upload<'w> {
     /// Commits sent uploads of one writer with a single request. Pass each answer to [`Self::finish`].
     pub(crate) async fn commit_all(writer: &Writer, uploads: &[Self]) -> Vec<Result<Commit, ClientError>> {
         let describe = |upload: &Self| UploadCommit {
+            new_version: None,
             file_id: upload.file.id.clone(),
             upload_id: upload.plan.upload_id.clone(),
             receipts: upload.receipts(),

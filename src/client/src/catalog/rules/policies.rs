@@ -307,6 +307,7 @@ impl PlannedPolicy {
     pub(crate) fn request(&self, dry_run: bool) -> SetPolicyRequest {
         let value = |setting| self.settings.get(&setting).copied();
         SetPolicyRequest {
+            versions: None,
             prefix: self.written.clone(),
             keep_deleted: value(Setting::KeepDeleted).map(span_text),
             encryption: value(Setting::Encryption).map(|rule| Setting::Encryption.text(Some(rule))),
