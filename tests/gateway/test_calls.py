@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import time
 
 import pytest
 import requests
@@ -13,6 +14,7 @@ from lib.launcher import wait_for
 BEGIN = "POST /api/v1/uploads/checked"
 LOOKUP = "GET /api/v1/files/{id}/access"
 KEYS = "POST /api/v1/file-keys"
+POLICIES = "GET /api/v1/policies"
 
 
 @pytest.fixture(scope="module")
@@ -37,10 +39,14 @@ def calls(network):
         return found
 
     @contextlib.contextmanager
-    def expect(*expected):
+    def expect(*expected, is_s3=False):
         before = counts()
+        start = time.monotonic()
         yield
         made = {method: count - before.get(method, 0) for method, count in counts().items()}
+        if is_s3:
+            # The gateway keeps the policies for ten seconds, for the header x-amz-expiration.
+            assert made.pop(POLICIES, 0) <= 1 + (time.monotonic() - start) // 10
         assert {method: count for method, count in made.items() if count} == dict.fromkeys(expected, 1)
 
     return expect
@@ -71,11 +77,12 @@ def test_gateway_stores_with_two_calls_and_reads_with_one(network, gateway, call
     requests.put(f"{url}-first", b"x", headers={"Authorization": f"Bearer {network.token('client')}"})
     with calls(BEGIN, "POST /api/v1/compositions"):
         assert requests.put(url, b"first", headers=headers | {"If-None-Match": "*"}).status_code == 201
-    with calls(BEGIN, "POST /api/v1/compositions"):
+    with calls(BEGIN, "POST /api/v1/compositions", LOOKUP, is_s3=True):
         s3.put_object(Bucket="teams", Key=key, Body=content)
+        assert s3.get_object(Bucket="teams", Key=key)["Body"].read() == content
     with calls(LOOKUP):
         assert requests.get(url, headers=headers).content == content
-    with calls(LOOKUP):
+    with calls(LOOKUP, is_s3=True):
         assert s3.get_object(Bucket="teams", Key=key)["Body"].read() == content
     assert requests.put(url, b"second", headers=headers | {"If-None-Match": "*"}).status_code == 412
 

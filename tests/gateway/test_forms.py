@@ -1,10 +1,18 @@
 """Uploads from browsers: signed forms, links of Signature Version 2, and CORS."""
 
+import base64
+import hashlib
+import hmac
 import os
+import textwrap
+from urllib.parse import urlencode
 
 import boto3
 import pytest
 import requests
+from botocore.auth import S3SigV4QueryAuth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 from support import MIB, refused
 
 ORIGIN = {"Origin": "https://shop.example"}
@@ -59,6 +67,55 @@ def test_form_chooses_its_response(s3, bucket):
     assert submit(form_with({"x-amz-server-side-encryption": "AES256"})).status_code == 501
 
 
+def test_file_name_replaces_its_variable_in_every_field(s3, bucket):
+    fields = {
+        "x-amz-meta-name": "${filename}",
+        "Content-Disposition": 'attachment; filename="${filename}"',
+        "success_action_redirect": "https://shop.example/?name=${filename}",
+    }
+    conditions = [["starts-with", f"${name}", ""] for name in fields] + [["starts-with", "$x-amz-meta-name", "a"]]
+    form = s3.generate_presigned_post(bucket, "k", fields, conditions)
+    assert submit(form, name="b.pdf").status_code == 403, "conditions apply to the name, not to the variable"
+    assert submit(form, **{"x-amz-algorithm": "other"}).status_code == 400
+    assert submit(form, name="a&b.pdf").headers["Location"].startswith("https://shop.example/?name=a%26b.pdf&")
+    stored = s3.head_object(Bucket=bucket, Key="k")
+    assert (stored["Metadata"], stored["ContentDisposition"]) == ({"name": "a&b.pdf"}, 'attachment; filename="a&b.pdf"')
+
+
+def test_policy_may_use_the_syntax_that_amazon_documents(gateway, s3, bucket):
+    conditions = rf'[{{"bucket": "{bucket}"}}, {{"key": "\$5"}}, {{"x-amz-meta-tag": "a,b"}}, ]'
+    document = f'{{"expiration": "2999-01-01T00:00:00.000Z", "conditions": {conditions}}}'
+    policy = textwrap.fill(base64.b64encode(document.encode()).decode(), 60)
+    signature = base64.b64encode(hmac.digest(b"zephyrfs", policy.encode(), "sha1"))
+    fields = [("key", "$5"), ("x-amz-meta-tag", "a"), ("x-amz-meta-tag", "b")]
+    fields += [("AWSAccessKeyId", "zephyrfs"), ("policy", policy), ("signature", signature)]
+    assert requests.post(f"{gateway.s3}/{bucket}", fields, files={"file": b"x"}).status_code == 204
+    assert s3.head_object(Bucket=bucket, Key="$5")["Metadata"] == {"tag": "a,b"}
+
+
+@pytest.mark.parametrize("version", [2, 4])
+def test_link_may_repeat_headers_as_parameters(gateway, plain, s3, bucket, version):
+    """Version 2 of the SDK for JavaScript makes such links."""
+    md5 = base64.b64encode(hashlib.md5(b"image").digest()).decode()
+    stated = {"Content-Type": "image/png", "Content-MD5": md5, "Cache-Control": "no-cache"}
+    if version == 2:
+        place = {"Bucket": bucket, "Key": "k", "ContentType": "image/png", "ContentMD5": md5}
+        link = plain.generate_presigned_url("put_object", place) + "&Cache-Control=no-cache"
+        link = link.replace("content-type=", "Content-Type=").replace("content-md5=", "Content-MD5=")
+    else:
+        request = AWSRequest("PUT", f"{gateway.s3}/{bucket}/k?{urlencode(stated)}")
+        S3SigV4QueryAuth(Credentials("zephyrfs", "zephyrfs"), "s3", "us-east-1").add_auth(request)
+        link = request.url
+    assert requests.put(link.replace("png", "svg"), b"image").status_code == 403
+    assert "BadDigest" in requests.put(link, b"other").text
+    for headers in (stated, {}):
+        assert requests.put(link, b"image", headers=headers).status_code == 200
+        stored = s3.head_object(Bucket=bucket, Key="k")
+        assert (stored["ContentType"], stored["CacheControl"]) == ("image/png", "no-cache")
+    requests.put(link, b"image", headers={"Content-Type": "text/html"})
+    assert s3.head_object(Bucket=bucket, Key="k")["ContentType"] == "image/png"
+
+
 def test_old_links_permit_only_what_was_signed(plain, s3, bucket):
     place = {"Bucket": bucket, "Key": "a b+ü"}
     s3.put_object(Bucket=bucket, Key="secret", Body=b"secret")
@@ -103,6 +160,25 @@ def test_rules_of_a_bucket_let_pages_use_it(gateway, s3, bucket):
     assert ask(ORIGIN["Origin"], "PUT") is None
     with refused("NoSuchCORSConfiguration"):
         s3.get_bucket_cors(Bucket=bucket)
+
+
+def test_cors_has_the_limits_and_headers_of_s3(gateway, s3, bucket):
+    def set_rules(*rules):
+        s3.put_bucket_cors(Bucket=bucket, CORSConfiguration={"CORSRules": list(rules)})
+
+    for_all = {"AllowedOrigins": ["*"], "AllowedMethods": ["PUT"]}
+    for code, rules in [
+        ("InvalidRequest", [for_all] * 101),
+        ("InvalidArgument", [RULE | {"ID": "a" * 256}]),
+        ("MalformedXML", [RULE | {"AllowedOrigins": []}]),
+    ]:
+        with refused(code):
+            set_rules(*rules)
+    set_rules(RULE | {"ID": "a" * 255}, for_all)
+    for origin, credentials in [(ORIGIN["Origin"], "true"), ("https://example.org", None)]:
+        headers = {"Origin": origin, "Access-Control-Request-Method": "PUT"}
+        answer = requests.options(f"{gateway.s3}/{bucket}/k", headers=headers)
+        assert (answer.status_code, answer.headers.get("Access-Control-Allow-Credentials")) == (200, credentials)
 
 
 @pytest.mark.parametrize("origin", ["null", "https://other.example"])

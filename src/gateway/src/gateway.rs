@@ -19,7 +19,7 @@ use crate::files::ranges::skips_first_chunk;
 use crate::files::{Budgets, CallerFiles, LargeFiles};
 use crate::forwarded::addresses_of;
 use crate::probes::Metrics;
-use crate::s3::S3Hosts;
+use crate::s3::{ExpiryCache, S3Hosts};
 use crate::secrets::Secrets;
 use crate::server::StartError;
 
@@ -57,6 +57,7 @@ pub(crate) struct Gateway {
     /// Bytes for the directories of the archives that are being sent.
     pub(crate) archive_memory: Arc<Semaphore>,
     pub(crate) large_files: LargeFiles,
+    pub(crate) expiries: ExpiryCache,
     pub(crate) metrics: Metrics,
     pub(crate) status_url: String,
     pub(crate) has_tls: bool,
@@ -118,6 +119,7 @@ impl Gateway {
             own_key: encryption.into_iter().next(),
             archive_memory: Arc::new(Semaphore::new(ARCHIVE_MEMORY)),
             large_files: LargeFiles::default(),
+            expiries: ExpiryCache::default(),
             metrics: Metrics::new()?,
             status_url: args
                 .status_url

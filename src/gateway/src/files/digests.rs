@@ -1,7 +1,7 @@
 //! ETags and the checksums of S3.
 //!
 //! The gateway computes them while it receives a file, and stores them in its metadata as `SIZE ETAG` or
-//! `SIZE ETAG ALGORITHM CHECKSUM`. For an encrypted file, that text is encrypted and then encoded in Base64.
+//! `SIZE ETAG ALGORITHM CHECKSUM`, perhaps followed by `parts=CHECKSUMS`. For an encrypted file, that text is encrypted and then encoded in Base64.
 
 use crc_fast::CrcAlgorithm;
 use data_encoding::BASE64;
@@ -13,6 +13,8 @@ use crate::failure::{Code, Failure, Result};
 
 /// Name in the metadata. Lists return this value too.
 pub(crate) const DIGESTS: &str = "digests";
+
+const PARTS: &str = "parts=";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Algorithm {
@@ -110,6 +112,14 @@ impl Algorithm {
         }
     }
 
+    fn length_in_bytes(self) -> usize {
+        match self.crc() {
+            Some(crc) => crc.length_in_bytes,
+            None if self == Self::Sha1 => SHA1_FOR_LEGACY_USE_ONLY.output_len(),
+            None => SHA256.output_len(),
+        }
+    }
+
     pub(super) fn hasher(self) -> Hasher {
         if let Some(kind) = self.crc() {
             let state = Box::new(crc_fast::Digest::new(kind.parameters));
@@ -184,9 +194,19 @@ pub(crate) struct Digests {
     /// Without quotes.
     pub(crate) etag: String,
     pub(crate) checksum: Option<Checksum>,
+    /// The checksums of all parts, one after the other, with the algorithm of `checksum`. Empty if they were not kept.
+    pub(crate) part_checksums: Vec<u8>,
 }
 
 impl Digests {
+    /// Returns the checksum with which a part was uploaded. The first part has the number 1.
+    pub(crate) fn checksum_of_part(&self, number: usize) -> Option<Checksum> {
+        let algorithm = self.checksum.as_ref()?.algorithm;
+        let mut checksums = self.part_checksums.chunks_exact(algorithm.length_in_bytes());
+        let value = BASE64.encode(checksums.nth(number.checked_sub(1)?)?);
+        Some(Checksum { algorithm, value })
+    }
+
     /// Returns the ETag as a response has it.
     pub(crate) fn quoted(&self) -> String {
         format!("\"{}\"", self.etag)
@@ -196,6 +216,9 @@ impl Digests {
         let mut text = format!("{} {}", self.size, self.etag);
         if let Some(checksum) = &self.checksum {
             text.push_str(&format!(" {} {}", checksum.algorithm.name(), checksum.value));
+            if !self.part_checksums.is_empty() {
+                text.extend([" ", PARTS, &BASE64.encode(&self.part_checksums)]);
+            }
         }
         text
     }
@@ -234,7 +257,14 @@ impl Digests {
                 value: value.to_owned(),
             });
         }
-        Some(Self { size, etag, checksum })
+        let parts = words.next().and_then(|word| word.strip_prefix(PARTS));
+        let part_checksums = parts.and_then(|encoded| BASE64.decode(encoded.as_bytes()).ok());
+        Some(Self {
+            size,
+            etag,
+            checksum,
+            part_checksums: part_checksums.unwrap_or_default(),
+        })
     }
 
     /// Returns digests for a file that no gateway has written. Its ETag changes whenever its hash does.
@@ -242,7 +272,7 @@ impl Digests {
         Self {
             size,
             etag: zephyrfs_client::proxy::derived_etag(file_hash),
-            checksum: None,
+            ..Self::default()
         }
     }
 

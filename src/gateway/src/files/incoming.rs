@@ -272,6 +272,7 @@ impl Incoming {
             size,
             etag: HEXLOWER.encode(&md5),
             checksum: checksum.map(|(algorithm, value)| Checksum { algorithm, value }),
+            part_checksums: Vec::new(),
         })
     }
 

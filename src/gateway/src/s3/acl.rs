@@ -12,6 +12,18 @@ use crate::files::Object;
 
 const EVERYBODY: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
 
+/// The values of `x-amz-acl` in S3, whether or not the gateway supports them.
+const CANNED_ACLS: [&str; 8] = [
+    "authenticated-read",
+    "aws-exec-read",
+    "bucket-owner-full-control",
+    "bucket-owner-read",
+    "log-delivery-write",
+    "private",
+    "public-read",
+    "public-read-write",
+];
+
 #[derive(Deserialize)]
 struct AccessControlPolicy {
     #[serde(rename = "AccessControlList")]
@@ -148,6 +160,17 @@ impl Call {
             (false, true) => Err(stays_public()),
             _ => Ok(()),
         }
+    }
+
+    /// Reports a misspelled ACL as such, and not as a missing feature.
+    pub(super) fn check_acl_name(&self) -> Result<()> {
+        let name = self.header("x-amz-acl").unwrap_or_default();
+        if name.is_empty() || CANNED_ACLS.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+            return Ok(());
+        }
+        Code::InvalidArgument.fail(format!(
+            "the ACL {name:.30} is unknown; use private or public-read"
+        ))
     }
 
     /// Returns whether the header `x-amz-acl` asks for a public object; `None` if it asks for nothing.

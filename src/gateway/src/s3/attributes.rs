@@ -62,7 +62,13 @@ impl Call {
             return Ok(None);
         };
         let end = after.saturating_add(limit).min(sizes.len());
-        let part = |at: usize| Xml::default().text("PartNumber", at + 1).text("Size", sizes[at]);
+        let part = |at: usize| {
+            let xml = Xml::default().text("PartNumber", at + 1).text("Size", sizes[at]);
+            match object.digests.checksum_of_part(at + 1) {
+                Some(checksum) => xml.text(&format!("Checksum{}", checksum.algorithm.name()), checksum.value),
+                None => xml,
+            }
+        };
         let page = Xml::default()
             .text("PartsCount", sizes.len())
             .text("PartNumberMarker", after)

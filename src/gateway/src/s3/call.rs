@@ -17,7 +17,7 @@ use super::address::Address;
 use super::chunked::{self, Trailer};
 use super::cors::CrossOrigin;
 use super::old_signature::{self, OldLink};
-use super::signature::{Claim, PAYLOAD_HEADER, SignatureChain, UNSIGNED};
+use super::signature::{Claim, PAYLOAD_HEADER, SignatureChain, UNSIGNED, copy_repeated_headers};
 use super::xml::{self, Xml};
 use crate::failure::{Code, Failure, Result};
 use crate::files::{Algorithm, CallerFiles, Checksum, Expected, Incoming, query_of, set, stream_of, text};
@@ -46,6 +46,8 @@ pub(super) struct Call {
     pub(super) query: HashMap<String, String>,
     pub(super) bucket: String,
     pub(super) key: String,
+    /// The id of the access key; empty for a reader of public files.
+    pub(super) key_id: String,
     /// Only Signature Version 4 can cover a body.
     signatures: Option<SignatureChain>,
 }
@@ -86,6 +88,7 @@ pub(crate) fn is_signed_link(request: &Parts) -> bool {
 
 /// The secret that a request must be signed with, and the rights that it then has.
 pub(super) struct Credentials {
+    pub(super) key_id: String,
     pub(super) secret: String,
     pub(super) token: Option<Token>,
 }
@@ -106,12 +109,14 @@ impl Credentials {
 pub(super) async fn credentials_of(gateway: &Gateway, key_id: &str) -> Result<Credentials> {
     if let Some(key) = gateway.secrets.open_access_key(key_id) {
         return Ok(Credentials {
+            key_id: key_id.to_owned(),
             secret: key.secret,
             token: Some(key.token),
         });
     }
     if key_id == EXAMPLE_KEY && gateway.is_open().await? {
         return Ok(Credentials {
+            key_id: key_id.to_owned(),
             secret: EXAMPLE_KEY.to_owned(),
             token: None,
         });
@@ -165,6 +170,7 @@ impl Call {
                 let credentials = credentials_of(gateway, claim.key_id).await?;
                 let signatures = claim.verify(&request, &credentials.secret, now)?;
                 copy_parameters_to_headers(&query, &mut request.headers)?;
+                copy_repeated_headers(&query, &mut request.headers)?;
                 (credentials, Some(signatures))
             }
         };
@@ -175,6 +181,7 @@ impl Call {
         }
         Ok(Self {
             query,
+            key_id: credentials.key_id,
             signatures,
             ..Self::of_caller(files, request, address)?
         })
@@ -202,6 +209,7 @@ impl Call {
             query: HashMap::new(),
             bucket: address.bucket,
             key: address.key,
+            key_id: String::new(),
             signatures: None,
         })
     }

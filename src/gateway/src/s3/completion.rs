@@ -14,11 +14,18 @@ use zephyrfs_client::proxy::{Ending, MAX_BODY_FILE};
 use super::call::Call;
 use super::encryption::with_encryption;
 use super::multipart::{CHECKSUM, CHECKSUM_TYPE, WANTS_PUBLIC, algorithm_of};
+use super::settings::{MAX_METADATA, size_of_metadata};
 use crate::failure::{Code, Result};
 use crate::files::multipart::{MAX_PARTS, MultipartUpload, PART_SIZES, StoredPart, joined_etag};
-use crate::files::{Algorithm, Digests, Object};
+use crate::files::{Algorithm, Checksum, Digests, Object};
 
 const MIN_PART: u64 = 5 << 20;
+
+/// Bytes of the checksums of a file's parts. With more, they would take the room in its metadata that tags need.
+const MAX_PART_CHECKSUMS: usize = 1_024;
+
+/// Room in the metadata for the gateway's other values: the sizes of the parts, the session and the rest of the digests.
+const OWN_METADATA: usize = 1_000;
 
 #[derive(Deserialize)]
 struct Completion {
@@ -70,6 +77,22 @@ impl StoredPart {
         let bytes = BASE64.decode(checksum.value.as_bytes()).ok()?;
         Some((bytes, self.digests.size))
     }
+}
+
+/// Returns the checksums of all parts for [`Digests::part_checksums`]; none if the metadata has no room for them.
+fn checksums_to_keep(session: &Object, checksums: &[(Vec<u8>, u64)]) -> Vec<u8> {
+    let joined: Vec<u8> = checksums
+        .iter()
+        .flat_map(|(checksum, _size)| checksum)
+        .copied()
+        .collect();
+    // They are in Base64, and once more after their encryption.
+    let stored_size = BASE64.encode_len(BASE64.encode_len(joined.len()));
+    let taken = size_of_metadata(session.record.metadata.iter()) + OWN_METADATA;
+    if joined.len() > MAX_PART_CHECKSUMS || taken + stored_size > MAX_METADATA {
+        return Vec::new();
+    }
+    joined
 }
 
 /// Returns the sizes of the parts of a file; `None` if it was not uploaded in parts.
@@ -148,7 +171,8 @@ impl Call {
         let result = self
             .names()
             .text("Location", self.request.uri.path())
-            .digests(&digests);
+            .digests(&digests)
+            .optional("ChecksumType", digests.checksum.as_ref().map(Checksum::kind));
         let response = self.answer("CompleteMultipartUploadResult", result).await?;
         Ok(with_encryption(response, is_encrypted))
     }
@@ -192,10 +216,10 @@ impl Call {
             .map(String::as_str)
             .or(self.header("x-amz-checksum-type"));
         let algorithm = algorithm_of(session)?.or(given.as_ref().map(|given| given.algorithm));
-        let checksum = algorithm.and_then(|algorithm| {
-            let checksums: Option<Vec<_>> = parts.iter().map(|part| part.checksum(algorithm)).collect();
-            Some(algorithm.join(&checksums?, kind == Some("FULL_OBJECT")))
-        });
+        let of_parts: Option<Vec<_>> = parts.iter().map(|part| part.checksum(algorithm?)).collect();
+        let checksum = algorithm
+            .zip(of_parts.as_ref())
+            .map(|(algorithm, of_parts)| algorithm.join(of_parts, kind == Some("FULL_OBJECT")));
         // The number of parts after the value is optional.
         let differs = given.is_some_and(|given| {
             checksum
@@ -209,7 +233,12 @@ impl Call {
         {
             return Code::BadDigest.fail("the parts do not have this checksum or size");
         }
-        Ok(Digests { size, etag, checksum })
+        Ok(Digests {
+            size,
+            etag,
+            checksum,
+            part_checksums: checksums_to_keep(session, &of_parts.unwrap_or_default()),
+        })
     }
 }
 

@@ -22,13 +22,35 @@ pub(super) const VARY: &str = "origin, access-control-request-method, access-con
 
 const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
 
+/// The limits of S3.
+const MAX_RULES: usize = 100;
+const MAX_ID: usize = 255;
+
 #[derive(Deserialize)]
 struct Configuration {
     #[serde(rename = "CORSRule")]
-    rules: Vec<Rule>,
+    rules: Vec<StatedRule>,
 }
 
-/// The same names serve in XML, and in the stored JSON.
+/// A rule in XML. Its elements may come in any order, even between those of another name.
+#[derive(Deserialize)]
+pub(super) struct StatedRule {
+    #[serde(rename = "$value", default)]
+    elements: Vec<Element>,
+}
+
+#[derive(Deserialize)]
+enum Element {
+    #[serde(rename = "ID")]
+    Id(String),
+    AllowedOrigin(String),
+    AllowedMethod(String),
+    AllowedHeader(String),
+    ExposeHeader(String),
+    MaxAgeSeconds(u32),
+}
+
+/// A rule as it is stored, in JSON.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Rule {
@@ -61,6 +83,23 @@ fn decode(stored: &str) -> Vec<Rule> {
     serde_json::from_str(stored).unwrap_or_default()
 }
 
+impl From<StatedRule> for Rule {
+    fn from(stated: StatedRule) -> Self {
+        let mut rule = Self::default();
+        for element in stated.elements {
+            match element {
+                Element::Id(id) => rule.id = Some(id),
+                Element::AllowedOrigin(origin) => rule.origins.push(origin),
+                Element::AllowedMethod(method) => rule.methods.push(method),
+                Element::AllowedHeader(header) => rule.headers.push(header),
+                Element::ExposeHeader(header) => rule.exposed.push(header),
+                Element::MaxAgeSeconds(seconds) => rule.max_age = Some(seconds),
+            }
+        }
+        rule
+    }
+}
+
 impl Rule {
     /// Returns the rule for a page that `--cors-origin` names.
     fn for_everything(origin: &str) -> Self {
@@ -74,6 +113,9 @@ impl Rule {
     }
 
     fn check(&self) -> Result<()> {
+        if self.origins.is_empty() || self.methods.is_empty() {
+            return Code::MalformedXML.fail("a CORS rule needs an AllowedOrigin and an AllowedMethod");
+        }
         if let Some(method) = self
             .methods
             .iter()
@@ -88,9 +130,15 @@ impl Rule {
             text.bytes().all(|byte| byte.is_ascii_graphic()) && text.matches('*').count() <= 1
         };
         let mut patterns = self.origins.iter().chain(&self.headers).chain(&self.exposed);
-        if !patterns.all(is_valid) || self.id.as_ref().is_some_and(|id| id.contains(char::is_control)) {
+        if !patterns.all(is_valid) {
             return Code::InvalidRequest
                 .fail("an origin or a header must be printable ASCII without spaces, with at most one *");
+        }
+        let id = self.id.as_deref().unwrap_or_default();
+        if id.chars().count() > MAX_ID || id.contains(char::is_control) {
+            return Code::InvalidArgument.fail(format!(
+                "the ID of a rule can have {MAX_ID} characters, and no control character"
+            ));
         }
         Ok(())
     }
@@ -176,6 +224,11 @@ impl CrossOrigin {
                 "access-control-allow-origin",
                 if is_for_all { "*" } else { &self.origin },
             ),
+            // As in S3. This port has no cookies, but a browser hides the response from a page that would send them.
+            (
+                "access-control-allow-credentials",
+                if is_for_all { "" } else { "true" },
+            ),
             ("access-control-allow-methods", &rule.methods.join(", ")),
             ("access-control-allow-headers", &self.headers),
             ("access-control-expose-headers", &rule.exposed.join(", ")),
@@ -230,6 +283,10 @@ impl Call {
 
     pub(super) async fn put_cors(&self, body: Body) -> Result<Response> {
         let Configuration { rules } = self.required_document(body).await?;
+        if rules.len() > MAX_RULES {
+            return Code::InvalidRequest.fail(format!("a bucket can have {MAX_RULES} CORS rules"));
+        }
+        let rules: Vec<_> = rules.into_iter().map(Rule::from).collect();
         rules.iter().try_for_each(Rule::check)?;
         let stored = serde_json::to_string(&rules).map_err(Failure::internal)?;
         self.apply(self.change_of_bucket(RULES, stored).await?).await?;

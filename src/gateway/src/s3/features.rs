@@ -7,7 +7,7 @@
 use axum::http::Method;
 
 use super::call::Call;
-use super::encryption::{AES256, ENCRYPTION};
+use super::encryption::AES256;
 use super::old_signature::is_part_of_link;
 use crate::failure::{Code, Result};
 use crate::files::Algorithm;
@@ -92,9 +92,8 @@ const REFUSED_FAMILIES: &[&str] = &[
 /// Checks a request, and returns the parameter that selects its operation; empty if there is none.
 pub(super) fn resource_of(call: &Call) -> Result<&str> {
     let is_read = matches!(call.request.method, Method::GET | Method::HEAD);
-    if is_read && call.header(ENCRYPTION).is_some() {
-        return Code::InvalidArgument.fail(format!("only writes take the header {ENCRYPTION}"));
-    }
+    call.check_encryption_headers()?;
+    call.check_acl_name()?;
     for (name, value) in &call.request.headers {
         check_header(name.as_str(), value.as_bytes())?;
     }

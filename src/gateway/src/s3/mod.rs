@@ -41,6 +41,7 @@ pub(crate) use address::S3Hosts;
 use call::Call;
 pub(crate) use call::is_signed_link;
 use cors::CrossOrigin;
+pub(crate) use lifecycle::expiration::ExpiryCache;
 use xml::Xml;
 
 pub(crate) fn router() -> Router<Arc<Gateway>> {
@@ -107,6 +108,9 @@ async fn answer(gateway: &Arc<Gateway>, request: Parts, body: Body) -> Result<Re
         (_, "") => bucket_operation(&call, resource, body)?,
         _ => object_operation(&call, resource, body)?,
     };
+    if call.reports_expiration(resource) {
+        return call.with_expiration(operation).await;
+    }
     operation.await
 }
 
@@ -150,6 +154,12 @@ fn bucket_operation<'c>(call: &'c Call, resource: &'c str, body: Body) -> Result
         ("GET", "cors") => call.get_cors().boxed(),
         ("PUT", "cors") => call.put_cors(body).boxed(),
         ("DELETE", "cors") => call.delete_cors().boxed(),
+        ("GET", "encryption") => call.get_bucket_encryption().boxed(),
+        ("PUT", "encryption") => call.put_bucket_encryption(body).boxed(),
+        ("DELETE", "encryption") => call.delete_bucket_encryption().boxed(),
+        ("GET", "tagging") => call.get_bucket_tags().boxed(),
+        ("PUT", "tagging") => call.put_bucket_tags(body).boxed(),
+        ("DELETE", "tagging") => call.delete_bucket_tags().boxed(),
         ("GET", "lifecycle") => call.get_lifecycle().boxed(),
         ("PUT", "lifecycle") => call.put_lifecycle(body).boxed(),
         ("DELETE", "lifecycle") => call.delete_lifecycle().boxed(),

@@ -51,6 +51,26 @@ pub(super) fn headers_of(digests: &Digests) -> Result<HeaderMap> {
     Ok(headers)
 }
 
+/// Adds the checksum of the bytes that a response has, if that is known.
+fn add_checksum(response: &mut Response, digests: &Digests, part_number: Option<usize>) -> Result<()> {
+    let checksum = match part_number {
+        Some(number) if response.status().is_success() => digests.checksum_of_part(number),
+        None if response.status() == StatusCode::OK => digests.checksum.clone(),
+        _ => None,
+    };
+    if let Some(checksum) = checksum
+        && let Some(of_object) = &digests.checksum
+    {
+        set(
+            response.headers_mut(),
+            &checksum.algorithm.header(),
+            &checksum.value,
+        )?;
+        set(response.headers_mut(), "x-amz-checksum-type", of_object.kind())?;
+    }
+    Ok(())
+}
+
 impl Call {
     pub(super) async fn open(&self, bucket: &str, key: &str) -> Result<Arc<Object>> {
         let opened = self.files.open(&id_of(bucket, key), Revision::Current).await;
@@ -78,18 +98,17 @@ impl Call {
     pub(super) async fn get_object(&self) -> Result<Response> {
         let opened = self.files.open_own_or_public(&self.id(), &self.request).await;
         let (files, object) = self.blame_bucket(&self.bucket, opened).await?;
-        let (part, count) = self
-            .number("partNumber")?
+        let part_number = self.number("partNumber")?;
+        let (part, count) = part_number
             .map(|number| part_of(&object, number))
             .transpose()?
             .unzip();
         if part.is_some() && self.header("range").is_some() {
             return Code::InvalidRequest.fail("ask for either a part or a range");
         }
-        let has_checksum = part.is_none() && self.header("x-amz-checksum-mode").is_some();
         let mut response = files.respond(&object, &self.request, part).await?;
-        if has_checksum && response.status() == StatusCode::OK {
-            response.headers_mut().extend(headers_of(&object.digests)?);
+        if self.header("x-amz-checksum-mode").is_some() {
+            add_checksum(&mut response, &object.digests, part_number)?;
         }
         if let Some(Some(count)) = count {
             set(response.headers_mut(), "x-amz-mp-parts-count", &count.to_string())?;

@@ -10,7 +10,7 @@ use ring::hmac;
 
 use super::address::Address;
 use super::features::RESOURCES;
-use super::signature::{MAX_SKEW, wrong_signature};
+use super::signature::{MAX_SKEW, is_repeated_header, wrong_signature};
 use crate::failure::{Code, Result};
 use crate::files::{set, text};
 use crate::secrets::MAX_LINK_SECONDS;
@@ -21,12 +21,12 @@ pub(super) const KEY_ID: &str = "AWSAccessKeyId";
 const EXPIRES: &str = "Expires";
 const SIGNATURE: &str = "Signature";
 
-/// Standard headers that the signature covers. boto3 repeats them as parameters.
+/// Standard headers that the signature covers.
 const STANDARD_HEADERS: [&str; 2] = ["content-md5", "content-type"];
 
-/// Returns true for a parameter that only carries a part of the signature.
+/// Returns true for a parameter that carries a part of the signature, or a standard header.
 pub(super) fn is_part_of_link(name: &str) -> bool {
-    [KEY_ID, EXPIRES, SIGNATURE].contains(&name) || STANDARD_HEADERS.contains(&name)
+    [KEY_ID, EXPIRES, SIGNATURE].contains(&name) || is_repeated_header(name)
 }
 
 /// A link's own statements. They prove nothing until [`OldLink::verify`] has passed.
@@ -59,9 +59,9 @@ impl<'q> OldLink<'q> {
         if expires_at - now > MAX_LINK_SECONDS + MAX_SKEW {
             return Code::AccessDenied.fail("a link can be valid for at most seven days");
         }
-        for name in STANDARD_HEADERS {
-            if !request.headers.contains_key(name) && self.query.contains_key(name) {
-                set(&mut request.headers, name, parameter(name))?;
+        for (name, value) in self.query {
+            if is_repeated_header(name) && !request.headers.contains_key(name) {
+                set(&mut request.headers, name, value)?;
             }
         }
 

@@ -5,22 +5,19 @@ use axum::response::{IntoResponse as _, Response};
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileRecord, FileSource};
 
 use super::call::Call;
-use super::encryption::AES256;
 use super::xml::Xml;
 use crate::failure::{Code, Result, found};
 
 /// The coordinator's limit for all metadata of a file.
-const MAX_METADATA: usize = 4_096;
+pub(super) const MAX_METADATA: usize = 4_096;
 
 /// Settings that nothing here has, with the error that says so. Deleting them succeeds.
-const ABSENT: [(&str, Code); 8] = [
-    ("encryption", Code::ServerSideEncryptionConfigurationNotFoundError),
+const ABSENT: [(&str, Code); 6] = [
     ("object-lock", Code::ObjectLockConfigurationNotFoundError),
     ("ownershipControls", Code::OwnershipControlsNotFoundError),
     ("policy", Code::NoSuchBucketPolicy),
     ("publicAccessBlock", Code::NoSuchPublicAccessBlockConfiguration),
     ("replication", Code::ReplicationConfigurationNotFoundError),
-    ("tagging", Code::NoSuchTagSet),
     ("website", Code::NoSuchWebsiteConfiguration),
 ];
 
@@ -33,6 +30,11 @@ pub(super) fn setting<'f>(file: &'f FileRecord, name: &str) -> Option<&'f str> {
         .get(name)
         .map(String::as_str)
         .filter(|text| !text.is_empty())
+}
+
+/// Returns the bytes that count towards [`MAX_METADATA`].
+pub(super) fn size_of_metadata<'m>(values: impl Iterator<Item = (&'m String, &'m String)>) -> usize {
+    values.map(|(name, value)| name.len() + value.len()).sum()
 }
 
 pub(super) fn done() -> Response {
@@ -53,11 +55,6 @@ impl Call {
             "policyStatus" if is_read => {
                 let is_public = !self.public_folders().await?.is_empty();
                 Some(("PolicyStatus", empty.text("IsPublic", is_public)))
-            }
-            "encryption" if self.files.encrypts(&self.id()).await? => {
-                let algorithm = Xml::default().text("SSEAlgorithm", AES256);
-                let rule = Xml::default().group("ApplyServerSideEncryptionByDefault", algorithm);
-                Some(("ServerSideEncryptionConfiguration", empty.group("Rule", rule)))
             }
             _ => None,
         };
@@ -117,10 +114,7 @@ impl Call {
             return Ok(SettingChange(None));
         }
         let others = file.metadata.iter().filter(|(other, _)| *other != name);
-        let taken = others
-            .map(|(name, value)| name.len() + value.len())
-            .sum::<usize>()
-            + name.len();
+        let taken = size_of_metadata(others) + name.len();
         if taken + value.len() > MAX_METADATA {
             return Code::MetadataTooLarge.fail(format!(
                 "this setting takes {} bytes, but only {} are left beside the other metadata",

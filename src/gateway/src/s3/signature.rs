@@ -11,8 +11,8 @@
 
 use std::collections::HashMap;
 
-use axum::http::HeaderValue;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue};
 use chrono::NaiveDateTime;
 use data_encoding::HEXLOWER;
 use percent_encoding::{percent_decode_str, percent_encode, utf8_percent_encode};
@@ -20,11 +20,11 @@ use ring::digest::{SHA256, digest};
 use ring::hmac;
 
 use crate::failure::{Code, Failure, Result};
-use crate::files::{COMPONENT, PATH, text};
+use crate::files::{COMPONENT, PATH, set, text};
 use crate::secrets::MAX_LINK_SECONDS;
 
 /// Each kind of signed text starts with its own name, so one cannot pass as another.
-const REQUEST_ALGORITHM: &str = "AWS4-HMAC-SHA256";
+pub(super) const REQUEST_ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const FRAME_ALGORITHM: &str = "AWS4-HMAC-SHA256-PAYLOAD";
 const TRAILER_ALGORITHM: &str = "AWS4-HMAC-SHA256-TRAILER";
 
@@ -35,6 +35,34 @@ pub(super) const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
 /// Seconds by which the clocks may differ.
 pub(super) const MAX_SKEW: i64 = 900;
+
+/// Standard headers that boto3 and version 2 of the SDK for JavaScript repeat as parameters of a link.
+const REPEATED_HEADERS: [&str; 8] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-md5",
+    "content-type",
+    "if-match",
+    "if-none-match",
+];
+
+pub(super) fn is_repeated_header(parameter: &str) -> bool {
+    REPEATED_HEADERS
+        .iter()
+        .any(|header| header.eq_ignore_ascii_case(parameter))
+}
+
+/// Sets the standard headers that a link of this version has as parameters. Those are signed, so they replace the sender's own.
+pub(super) fn copy_repeated_headers(query: &HashMap<String, String>, headers: &mut HeaderMap) -> Result<()> {
+    for (name, value) in query {
+        if is_repeated_header(name) {
+            set(headers, name, value)?;
+        }
+    }
+    Ok(())
+}
 
 /// The place of a signature's fields.
 enum Fields<'r> {

@@ -429,7 +429,7 @@ async fn complete(upload: &MultipartUpload, condition: Condition) -> Result<()> 
     let digests = Digests {
         size: division.size,
         etag: joined_etag(parts.iter().map(|part| part.digests.etag.as_str())),
-        checksum: None,
+        ..Digests::default()
     };
     let ending = Ending {
         condition,

@@ -1,9 +1,11 @@
 use data_encoding::{BASE64, HEXLOWER};
+use proptest::collection::vec;
+use proptest::sample::select;
 use zephyrfs_proto::coordinator::FileSummary;
 
 use crate::failure::Code;
 use crate::files::{Algorithm, Checksum, Digests};
-use crate::testing::{fixed_key, outcome, random_key};
+use crate::testing::{fixed_key, for_all, outcome, random_key};
 
 /// The published checksums of the text `123456789`.
 const CHECK_VALUES: [(Algorithm, &str); 5] = [
@@ -51,6 +53,7 @@ fn example() -> Digests {
             algorithm: Algorithm::Crc32,
             value: "y/Q5Jg==".to_owned(),
         }),
+        ..Digests::default()
     }
 }
 
@@ -170,4 +173,29 @@ fn digests_of_an_encrypted_file_are_readable_only_with_its_key() {
         let etag = reported(stored, &file_hash).etag;
         assert!(etag.ends_with("-1"), "{stored}: {etag}");
     }
+}
+
+#[test]
+fn each_part_gets_its_own_checksum_back() {
+    for_all(
+        (select(Algorithm::ALL.to_vec()), vec("[a-z]{0,3}", 1..6)),
+        |(algorithm, texts)| {
+            let checksums: Vec<_> = texts.iter().map(|text| checksum_of(algorithm, text)).collect();
+            let digests = Digests {
+                checksum: Some(Checksum {
+                    algorithm,
+                    value: "AAAA-2".to_owned(),
+                }),
+                part_checksums: checksums.concat(),
+                ..example()
+            };
+            // Encryption in place appends the earlier hash.
+            let read = reported(&format!("{} was abc", digests.to_text()), "abc");
+            let value_of = |number| read.checksum_of_part(number).map(|checksum| checksum.value);
+            for (at, checksum) in checksums.iter().enumerate() {
+                assert_eq!(value_of(at + 1), Some(BASE64.encode(checksum)));
+            }
+            assert_eq!([0, texts.len() + 1, usize::MAX].map(value_of), [None, None, None]);
+        },
+    );
 }

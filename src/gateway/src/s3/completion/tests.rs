@@ -28,6 +28,7 @@ fn named_part_must_have_the_stored_etag_and_no_other_checksum() {
             algorithm: Algorithm::Crc32,
             value: "y/Q5Jg==".to_owned(),
         }),
+        ..Digests::default()
     };
     let without_checksum = Digests {
         checksum: None,

@@ -1,5 +1,6 @@
 //! Uploads from a signed form in a browser.
 
+pub(super) mod file_name;
 pub(super) mod parser;
 pub(super) mod policy;
 
@@ -32,9 +33,6 @@ use policy::Policy;
 
 /// Time for the fields to arrive. Their sender may be a stranger, who must not hold a connection for long.
 const FIELDS_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// In the key, this stands for the name of the file that the user has chosen.
-const FILE_NAME: &str = "${filename}";
 
 type Fields = BTreeMap<String, String>;
 
@@ -69,20 +67,15 @@ pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Bod
         content,
     } = form?;
 
-    // Some browsers send the whole path.
-    let file_name = file_name.rsplit(['/', '\\']).next().unwrap_or_default();
-    let stated_key = fields.get("key").map_or("", String::as_str);
-    if stated_key.matches(FILE_NAME).count() > 1 {
-        return Code::InvalidArgument.fail("the key can have ${filename} only once");
-    }
-    address.key = stated_key.replace(FILE_NAME, file_name);
+    // As in S3, the conditions of the policy apply to the result.
+    file_name::expand(&mut fields, &file_name)?;
+    address.key = fields.get("key").cloned().unwrap_or_default();
     if address.key.is_empty() || address.key.ends_with('/') {
         return Code::InvalidArgument
             .fail("the form needs a field `key` that names a file, before the field `file`");
     }
     let (credentials, policy) = authenticate(gateway, &fields).await?;
     credentials.check_page(gateway, &request).await?;
-    fields.insert("key".to_owned(), address.key.clone());
     let stated_bucket = fields.insert("bucket".to_owned(), address.bucket.clone());
     if stated_bucket.is_some_and(|stated| stated != address.bucket) {
         return Code::AccessDenied.fail("the form is for another bucket");
@@ -93,7 +86,8 @@ pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Bod
     let location = location_of(&request, &address.key, gateway.has_tls);
     // The signature does not cover the request's own headers.
     request.headers = headers_from(&fields)?;
-    let call = Call::of_caller(files, request, address)?;
+    let mut call = Call::of_caller(files, request, address)?;
+    call.key_id = credentials.key_id;
     let checksum = call.checksum()?;
     let expected = Expected {
         algorithm: checksum.as_ref().map(|checksum| checksum.algorithm),
@@ -101,9 +95,12 @@ pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Bod
         ..Expected::of(&call.request.headers)?
     };
     let content = Incoming::new(within(content, policy.sizes), expected);
-    let stored = call.store_object(content).await?;
-    let response = confirm(&call, &fields, &stored.digests, &location).await?;
-    Ok(with_encryption(response, stored.is_encrypted))
+    let store = async {
+        let stored = call.store_object(content).await?;
+        let response = confirm(&call, &fields, &stored.digests, &location).await?;
+        Ok(with_encryption(response, stored.is_encrypted))
+    };
+    call.with_expiration(Box::pin(store)).await
 }
 
 /// Checks the signature of the policy.
@@ -125,6 +122,12 @@ async fn authenticate(gateway: &Gateway, fields: &Fields) -> Result<(Credentials
         old_signature::check(&credentials.secret, encoded, signature)?;
         credentials
     } else {
+        if field("x-amz-algorithm")? != signature::REQUEST_ALGORITHM {
+            return Code::InvalidArgument.fail(format!(
+                "x-amz-algorithm must be {}",
+                signature::REQUEST_ALGORITHM
+            ));
+        }
         let (key_id, scope) = field("x-amz-credential")?.split_once('/').unwrap_or_default();
         let time = field("x-amz-date")?;
         let signature = field("x-amz-signature")?;

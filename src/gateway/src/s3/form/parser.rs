@@ -1,6 +1,7 @@
 //! Reads `multipart/form-data`: short fields, and then one file as a stream.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -132,7 +133,7 @@ impl Form {
             room: MAX_FIELD_BYTES,
         };
         let _preamble = reader.text_before(&delimiter).await?;
-        let mut fields = BTreeMap::new();
+        let mut fields = BTreeMap::<String, String>::new();
         loop {
             let headers = reader.text_before(b"\r\n\r\n").await?;
             let disposition = headers.lines().find_map(|line| {
@@ -150,8 +151,17 @@ impl Form {
                 });
             }
             let value = reader.text_before(&delimiter).await?;
-            if fields.insert(name.to_ascii_lowercase(), value).is_some() {
-                return Err(malformed(&format!("the form has the field {name:.100} twice")));
+            match fields.entry(name.to_ascii_lowercase()) {
+                Entry::Vacant(field) => {
+                    field.insert(value);
+                }
+                // As in S3, the policy and the object get a list.
+                Entry::Occupied(field) if field.key().starts_with("x-amz-meta-") => {
+                    field.into_mut().extend([",", &value]);
+                }
+                Entry::Occupied(_) => {
+                    return Err(malformed(&format!("the form has the field {name:.100} twice")));
+                }
             }
         }
     }

@@ -41,6 +41,32 @@ fn size(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| value.as_str()?.parse().ok())
 }
 
+/// Rewrites what S3 permits in a policy beyond JSON: a comma after the last item, and the escapes `\$` and `\v`.
+fn to_strict_json(policy: &[u8]) -> Vec<u8> {
+    let mut json = Vec::with_capacity(policy.len());
+    let mut is_in_string = false;
+    let mut bytes = policy.iter().copied();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' if is_in_string => match bytes.next() {
+                Some(b'$') => json.push(b'$'),
+                Some(b'v') => json.extend(br"\u000b"),
+                escaped => json.extend([byte].into_iter().chain(escaped)),
+            },
+            b']' | b'}' if !is_in_string => {
+                json.truncate(json.trim_ascii_end().len());
+                json.pop_if(|last| *last == b',');
+                json.push(byte);
+            }
+            _ => {
+                is_in_string ^= byte == b'"';
+                json.push(byte);
+            }
+        }
+    }
+    json
+}
+
 impl Condition {
     fn holds(&self, actual: &str) -> bool {
         if !self.is_prefix {
@@ -59,10 +85,12 @@ impl Condition {
 impl Policy {
     /// Parses the field `policy`, which is JSON in Base64.
     pub(in crate::s3) fn parse(encoded: &str) -> Result<Self> {
-        let json = BASE64
+        // Some libraries break Base64 into lines.
+        let encoded: String = encoded.split_ascii_whitespace().collect();
+        let text = BASE64
             .decode(encoded.as_bytes())
             .map_err(|_| invalid("it must be in Base64"))?;
-        let document: Document = serde_json::from_slice(&json).map_err(invalid)?;
+        let document: Document = serde_json::from_slice(&to_strict_json(&text)).map_err(invalid)?;
         let expiration = chrono::DateTime::parse_from_rfc3339(&document.expiration).ok();
         let Some(expiration) = expiration.filter(|_| document.expiration.contains('T')) else {
             return Err(invalid(

@@ -2,13 +2,14 @@
 //!
 //! The text of the rules is a value in the metadata of the bucket's entry. It only serves to show them.
 
+pub(super) mod expiration;
 pub(super) mod rules;
 
 use std::collections::BTreeMap;
 
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
-use zephyrfs_proto::coordinator::{FilePolicy, SetPolicyRequest};
+use zephyrfs_proto::coordinator::{FilePolicy, FileRecord, SetPolicyRequest};
 use zephyrfs_runtime::duration;
 
 use super::call::{Call, id_of, key_of};
@@ -20,6 +21,11 @@ use rules::{Configuration, Rule, expiry_by_prefix};
 const RULES: &str = "s3.lifecycle";
 
 const DAY: u64 = 86_400;
+
+/// The header with the minimum size of objects for transitions, and its two values.
+const MINIMUM_SIZE: &str = "x-amz-transition-default-minimum-object-size";
+const USUAL_MINIMUM: &str = "all_storage_classes_128K";
+const NO_MINIMUM: &str = "varies_by_storage_class";
 
 /// The expiry that a policy has.
 struct Expiry {
@@ -41,6 +47,22 @@ impl Expiry {
             is_from_rule: policy.is_lifecycle_rule,
         })
     }
+}
+
+/// Returns the rules in a bucket's entry. Other clients can store any text, which counts as none.
+fn stored_rules(entry: &FileRecord) -> Vec<Rule> {
+    let stored = setting(entry, RULES).and_then(|text| serde_json::from_str(text).ok());
+    stored.unwrap_or_default()
+}
+
+/// Returns the id under which an expiry appears if no stored rule explains it.
+fn id_of_policy(key_prefix: &str) -> String {
+    format!("policy of {key_prefix:.200}")
+}
+
+fn minimum_size_header(rules: &[Rule]) -> [(&'static str, &'static str); 1] {
+    let has_none = rules.iter().any(|rule| rule.has_no_minimum_size);
+    [(MINIMUM_SIZE, if has_none { NO_MINIMUM } else { USUAL_MINIMUM })]
 }
 
 /// Refuses a rule for files whose expiry an operator has set.
@@ -82,8 +104,10 @@ impl Call {
 
     /// Ends the expiry that the rules of this bucket have set.
     pub(super) async fn remove_expiry(&self) -> Result<()> {
-        self.replace_expiry(&BTreeMap::new(), &self.expiries().await?)
-            .await
+        let known = self.expiries().await?;
+        let removed = self.replace_expiry(&BTreeMap::new(), &known).await;
+        self.files.gateway.expiries.forget(&self.bucket);
+        removed
     }
 
     /// At each step, a file expires by an old rule or by a new one.
@@ -100,6 +124,13 @@ impl Call {
     }
 
     async fn set_rules(&self, rules: &[Rule]) -> Result<()> {
+        let written = self.write_rules(rules).await;
+        // Some policies may have changed even after a failure.
+        self.files.gateway.expiries.forget(&self.bucket);
+        written
+    }
+
+    async fn write_rules(&self, rules: &[Rule]) -> Result<()> {
         // The coordinator says whether the caller is an operator, even if no policy has to change. Hardly any file has this prefix.
         self.set_expiry(&id_of(&self.bucket, "/lifecycle/"), Some(1), true)
             .await?;
@@ -147,8 +178,20 @@ impl Call {
 
     pub(super) async fn put_lifecycle(&self, body: Body) -> Result<Response> {
         let configuration: Configuration = self.required_document(body).await?;
-        self.set_rules(&configuration.validate()?).await?;
-        Ok(().into_response())
+        let has_no_minimum_size = match self.header(MINIMUM_SIZE) {
+            None | Some(USUAL_MINIMUM) => false,
+            Some(NO_MINIMUM) => true,
+            Some(_) => {
+                return Code::InvalidArgument
+                    .fail(format!("{MINIMUM_SIZE} must be {USUAL_MINIMUM} or {NO_MINIMUM}"));
+            }
+        };
+        let mut rules = configuration.validate()?;
+        for rule in &mut rules {
+            rule.has_no_minimum_size = has_no_minimum_size;
+        }
+        self.set_rules(&rules).await?;
+        Ok(minimum_size_header(&rules).into_response())
     }
 
     pub(super) async fn delete_lifecycle(&self) -> Result<Response> {
@@ -159,8 +202,7 @@ impl Call {
     /// Shows what takes effect. The policies may differ from the stored rules, after a failure or an operator's change.
     pub(super) async fn get_lifecycle(&self) -> Result<Response> {
         let entry = self.bucket_entry().await?.unwrap_or_default();
-        let stored = setting(&entry, RULES).and_then(|text| serde_json::from_str(text).ok());
-        let mut rules: Vec<Rule> = stored.unwrap_or_default();
+        let mut rules = stored_rules(&entry);
         let known = self.expiries().await?;
         let own = known.iter().filter(|expiry| self.is_own(expiry));
         let mut actual: BTreeMap<_, _> = own
@@ -179,7 +221,7 @@ impl Call {
             rule.is_disabled |= rule.days.is_some() && lapsed.contains(&rule.prefix);
         }
         rules.extend(actual.into_iter().map(|(prefix, days)| Rule {
-            id: format!("policy of {prefix:.200}"),
+            id: id_of_policy(&prefix),
             prefix,
             days: u32::try_from(days.saturating_sub(1)).ok(),
             ..Rule::default()
@@ -188,6 +230,7 @@ impl Call {
             return Code::NoSuchLifecycleConfiguration.fail("the bucket has no lifecycle rules");
         }
         let xml = Xml::default().groups("Rule", rules.iter().map(Rule::to_xml));
-        self.answer("LifecycleConfiguration", xml).await
+        let response = self.answer("LifecycleConfiguration", xml).await?;
+        Ok((minimum_size_header(&rules), response).into_response())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chrono::{DateTime, NaiveTime};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +34,7 @@ struct StatedRule {
     abort_incomplete_multipart_upload: Option<Abort>,
     noncurrent_version_expiration: Option<NoncurrentExpiration>,
     #[serde(default)]
-    transition: Vec<IgnoredAny>,
+    transition: Vec<Transition>,
     #[serde(default)]
     noncurrent_version_transition: Vec<IgnoredAny>,
 }
@@ -50,12 +51,34 @@ struct Filter<Inner> {
     object_size_less_than: Option<IgnoredAny>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Default, PartialEq, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 struct Expiration {
     days: Option<i64>,
-    date: Option<IgnoredAny>,
+    date: Option<String>,
     expired_object_delete_marker: Option<bool>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Transition {
+    date: Option<String>,
+}
+
+/// The way in which a filter states its prefix.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(in crate::s3) enum FilterForm {
+    #[default]
+    Prefix,
+    Empty,
+    And,
+}
+
+impl FilterForm {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 #[derive(Deserialize)]
@@ -80,6 +103,11 @@ pub(in crate::s3) struct Rule {
     /// The prefix is outside of a filter. Clients compare what they read with what they wrote.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::s3) has_old_form: bool,
+    #[serde(skip_serializing_if = "FilterForm::is_default")]
+    pub(in crate::s3) filter_form: FilterForm,
+    /// The request has lifted the minimum size for transitions. No rule has one, but Terraform waits until it reads the value back.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::s3) has_no_minimum_size: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::s3) is_disabled: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -116,25 +144,41 @@ impl<Inner> Filter<Inner> {
     }
 }
 
-fn prefix_of(filter: Filter<Filter<IgnoredAny>>) -> Result<String> {
+fn check_date(text: &str) -> Result<()> {
+    match DateTime::parse_from_rfc3339(text) {
+        Ok(date) if date.to_utc().time() == NaiveTime::MIN => Ok(()),
+        _ => Code::InvalidArgument.fail("a date must be midnight in UTC, such as 2030-01-31T00:00:00Z"),
+    }
+}
+
+fn prefix_of(filter: Filter<Filter<IgnoredAny>>) -> Result<(String, FilterForm)> {
     let (outer, inner) = filter.into_parts()?;
     match (outer, inner.map(Filter::into_parts).transpose()?) {
-        (prefix, None) | (None, Some((prefix, None))) => Ok(prefix.unwrap_or_default()),
+        (Some(prefix), None) => Ok((prefix, FilterForm::Prefix)),
+        (None, None | Some((None, None))) => Ok((String::new(), FilterForm::Empty)),
+        (None, Some((Some(prefix), None))) => Ok((prefix, FilterForm::And)),
         _ => Code::MalformedXML.fail("a filter can have only one prefix"),
     }
 }
 
 impl StatedRule {
     fn validate(self, position: usize) -> Result<Rule> {
+        if self.expiration == Some(Expiration::default()) {
+            return Code::MalformedXML.fail("an Expiration needs Days or ExpiredObjectDeleteMarker");
+        }
         let expiration = self.expiration.unwrap_or_default();
+        let transition_dates = self.transition.iter().flat_map(|transition| &transition.date);
+        for date in transition_dates.chain(&expiration.date) {
+            check_date(date)?;
+        }
         let has_transition = !self.transition.is_empty() || !self.noncurrent_version_transition.is_empty();
         if has_transition || expiration.date.is_some() {
             return Code::NotImplemented
                 .fail("a lifecycle rule can have neither a transition nor a date; use Days");
         }
         let has_old_form = self.prefix.is_some();
-        let prefix = match (self.prefix, self.filter) {
-            (Some(prefix), None) => prefix,
+        let (prefix, filter_form) = match (self.prefix, self.filter) {
+            (Some(prefix), None) => (prefix, FilterForm::default()),
             (None, Some(filter)) => prefix_of(filter)?,
             // S3 does not take a forgotten filter for the whole bucket either.
             _ => {
@@ -150,6 +194,8 @@ impl StatedRule {
                 .unwrap_or_else(|| format!("rule-{}", position + 1)),
             prefix,
             has_old_form,
+            filter_form,
+            has_no_minimum_size: false,
             is_disabled: match self.status.as_str() {
                 "Enabled" => false,
                 "Disabled" => true,
@@ -196,12 +242,18 @@ impl Configuration {
 }
 
 impl Rule {
-    pub(super) fn to_xml(&self) -> Xml {
+    pub(in crate::s3) fn to_xml(&self) -> Xml {
         let mut xml = Xml::default().text("ID", &self.id);
         xml = if self.has_old_form {
             xml.text("Prefix", &self.prefix)
         } else {
-            xml.group("Filter", Xml::default().text("Prefix", &self.prefix))
+            let prefix = Xml::default().text("Prefix", &self.prefix);
+            let filter = match self.filter_form {
+                FilterForm::Prefix => prefix,
+                FilterForm::Empty => Xml::default(),
+                FilterForm::And => Xml::default().group("And", prefix),
+            };
+            xml.group("Filter", filter)
         };
         let expiration = (self.days.is_some() || self.removes_markers.is_some()).then(|| {
             Xml::default()

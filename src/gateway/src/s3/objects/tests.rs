@@ -50,7 +50,7 @@ fn response_names_the_kind_of_its_checksum() {
     let mut digests = Digests {
         size: 9,
         etag: "abc".to_owned(),
-        checksum: None,
+        ..Digests::default()
     };
     assert_eq!(headers_of(&digests).unwrap(), headers(&["etag: \"abc\""]));
     for (value, kind) in [("y/Q5Jg==", "FULL_OBJECT"), ("y/Q5Jg==-2", "COMPOSITE")] {

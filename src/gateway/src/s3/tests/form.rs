@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::failure::Code;
 use crate::files::ByteStream;
+use crate::s3::form::file_name::expand;
 use crate::s3::form::parser::{Form, MAX_FIELD_BYTES};
 use crate::s3::form::policy::Policy;
 use crate::s3::form::{headers_from, within};
@@ -161,4 +162,62 @@ fn only_fields_that_describe_the_object_become_headers() {
     assert_eq!(headers("x-amz-meta-a", "a"), Ok(1));
     assert_eq!(headers("x-amz-meta-a", "a\r\nb: c"), Err(Code::InvalidArgument));
     assert_eq!(headers("x-amz-object-lock-mode", "a"), Err(Code::NotImplemented));
+}
+
+#[test]
+fn policy_may_have_final_commas_escapes_and_line_breaks() {
+    let text = r#"[a$,\]} "\\\x0b]{0,8}"#;
+    for_all((text, "[ \r\n]{0,2}", 1..20_usize), |(key, space, width)| {
+        let escape = |character| match character {
+            '$' | '"' | '\\' => format!("\\{character}"),
+            '\x0b' => "\\v".to_owned(),
+            _ => character.to_string(),
+        };
+        let escaped: String = key.chars().map(escape).collect();
+        let document = format!(
+            r#"{{"expiration": "1970-01-01T00:01:40Z", "conditions": [["eq", "$key", "{escaped}"],{space}],{space}}}"#
+        );
+        let encoded = BASE64.encode(document.as_bytes());
+        let lines: Vec<_> = encoded
+            .as_bytes()
+            .chunks(width)
+            .map(String::from_utf8_lossy)
+            .collect();
+        let policy = Policy::parse(&lines.join("\r\n")).unwrap();
+        let accepts = |key: String| policy.check(&[("key".to_owned(), key)].into(), 0).is_ok();
+        assert!(!accepts(format!("{key},")));
+        assert!(accepts(key));
+    });
+}
+
+#[test]
+fn arbitrary_text_is_no_policy() {
+    for_all(r#"[\[\]{},"\\$v a]{0,20}"#, |text| {
+        let parsed = outcome(Policy::parse(&BASE64.encode(text.as_bytes())));
+        assert_eq!(parsed.err(), Some(Code::InvalidPolicyDocument));
+    });
+}
+
+#[test]
+fn file_name_stays_text_in_every_field() {
+    let tagging = "<Tagging><TagSet><Tag><Key>n</Key><Value>${filename}</Value></Tag></TagSet></Tagging>";
+    for_all("[aü&<=+%#]{1,8}", |name| {
+        for (field, value) in [("tagging", tagging), ("x-amz-tagging", "n=${filename}")] {
+            let mut fields: Fields = [(field, value), ("key", "${filename}/${filename}")]
+                .map(|(field, value)| (field.to_owned(), value.to_owned()))
+                .into();
+            expand(&mut fields, &format!("C:\\folder\\{name}")).unwrap();
+            assert_eq!(fields["key"], format!("{name}/{name}"));
+            let headers = headers_from(&fields).unwrap();
+            let tags: Vec<_> = form_urlencoded::parse(headers["x-amz-tagging"].as_bytes()).collect();
+            assert_eq!(tags, [("n".into(), name.as_str().into())]);
+        }
+    });
+}
+
+#[test]
+fn file_name_cannot_multiply_the_size_of_the_fields() {
+    let mut fields = [("key".to_owned(), "${filename}".repeat(1_000))].into();
+    let expanded = expand(&mut fields, &"a".repeat(1_000));
+    assert_eq!(outcome(expanded), Err(Code::MalformedPOSTRequest));
 }

@@ -1,7 +1,8 @@
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
-use crate::s3::cors::matches;
+use crate::s3::cors::{self, matches};
+use crate::s3::encryption;
 use crate::s3::lifecycle::rules::{Configuration, Rule, expiry_by_prefix};
 use crate::s3::tags::Tags;
 use crate::testing::for_all;
@@ -89,4 +90,58 @@ fn wildcard_of_an_origin_leaves_both_ends_fixed() {
         let fits = text.starts_with(&start) && text.ends_with(&end) && text.len() >= start.len() + end.len();
         assert_eq!(matches(&format!("{start}*{end}"), &text), fits);
     });
+}
+
+#[test]
+fn filter_reads_back_as_it_was_written() {
+    for_all(("[a/]{0,2}", 0..3_usize), |(prefix, form)| {
+        let prefix = format!("<Prefix>{prefix}</Prefix>");
+        let content = [String::new(), format!("<And>{prefix}</And>"), prefix];
+        let filter = format!("<Filter>{}</Filter>", content[form]);
+        let stored = serde_json::to_string(&parse(&filter).unwrap()).unwrap();
+        let rules: Vec<Rule> = serde_json::from_str(&stored).unwrap();
+        assert!(rules[0].to_xml().into_document("Rule").contains(&filter));
+    });
+}
+
+#[test]
+fn default_encryption_passes_only_if_it_asks_for_nothing_new() {
+    let algorithms = prop::sample::select(vec!["AES256", "aes256", "aws:kms", "aws:kms:dsse", ""]);
+    let blocked = prop::sample::select(vec!["SSE-C", "NONE"]);
+    for_all(
+        (algorithms, "k?", any::<bool>(), blocked),
+        |(algorithm, key, has_bucket_key, blocked)| {
+            let text = format!(
+                "<C><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>{algorithm}</SSEAlgorithm>\
+             <KMSMasterKeyID>{key}</KMSMasterKeyID></ApplyServerSideEncryptionByDefault>\
+             <BucketKeyEnabled>{has_bucket_key}</BucketKeyEnabled>\
+             <BlockedEncryptionTypes><EncryptionType>{blocked}</EncryptionType></BlockedEncryptionTypes></Rule></C>"
+            );
+            let configuration: encryption::Configuration = quick_xml::de::from_str(&text).unwrap();
+            let is_default = algorithm == "AES256" && key.is_empty() && !has_bucket_key && blocked == "SSE-C";
+            assert_eq!(configuration.check().is_ok(), is_default);
+        },
+    );
+}
+
+#[test]
+fn elements_of_a_cors_rule_may_come_in_any_order() {
+    let elements = vec![
+        "<AllowedOrigin>a</AllowedOrigin>",
+        "<AllowedOrigin>a</AllowedOrigin>",
+        "<AllowedMethod>GET</AllowedMethod>",
+        "<AllowedMethod>GET</AllowedMethod>",
+        "<MaxAgeSeconds>5</MaxAgeSeconds>",
+    ];
+    for_all(
+        (Just(elements).prop_shuffle(), "[ \r\n]{0,3}"),
+        |(elements, space)| {
+            let text = format!("<CORSRule>{space}{}{space}</CORSRule>", elements.join(&space));
+            let stated: cors::StatedRule = quick_xml::de::from_str(&text).unwrap();
+            assert_eq!(
+                serde_json::to_string(&cors::Rule::from(stated)).unwrap(),
+                r#"{"AllowedOrigin":["a","a"],"AllowedMethod":["GET","GET"],"MaxAgeSeconds":5}"#
+            );
+        },
+    );
 }

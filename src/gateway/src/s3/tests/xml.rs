@@ -76,7 +76,7 @@ fn digests_are_a_quoted_etag_and_an_optional_checksum() {
     let mut digests = Digests {
         size: 1,
         etag: "abc".to_owned(),
-        checksum: None,
+        ..Digests::default()
     };
     assert_eq!(
         elements(Xml::default().digests(&digests)),
