@@ -359,7 +359,7 @@ impl Access {
         let index = self.catch_up(context).await?;
         let start = start_of_rows(&context.scope);
         let now = self.base.now();
-        let rows = self.rows_starting_with(&start).await?;
+        let rows = self.base.rows_starting_with(&start).await?;
         let links = rows
             .into_iter()
             .filter_map(|(row_id, row)| StoredLink::of(row_id.strip_prefix(&start)?, row, now));

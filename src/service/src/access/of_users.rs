@@ -2,15 +2,12 @@
 
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::{UserChange, UserStep};
-use zephyrfs_core::row::{Fingerprint, NamedRow, Ownership, TokenDraft, TokenKind, User};
+use zephyrfs_core::row::{Fingerprint, Ownership, TokenDraft, TokenKind, User};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_tls::Role;
 
 use super::Access;
 use crate::base::{RequestContext, ServiceError};
-
-/// Rows of each read in a scan of a few ids. Most users have fewer credentials.
-const PAGE_SIZE: usize = 64;
 
 /// Returns a token with a user's role for these starts of ids. It has the user's name, for the audit log.
 pub(crate) fn user_token(ownership: Ownership, starts: Vec<String>, digest: Fingerprint) -> TokenDraft {
@@ -49,21 +46,5 @@ impl Access {
             .base
             .view("the tokens and links", reads, context.freshness, context.deadline);
         Ok(view.await?.index)
-    }
-
-    /// Returns the named rows whose ids continue this start.
-    pub(crate) async fn rows_starting_with(
-        &self,
-        start: &str,
-    ) -> Result<Vec<(String, NamedRow)>, ServiceError> {
-        let mut rows = Vec::new();
-        let mut cursor = Some(start.to_owned());
-        while let Some(after) = cursor.filter(|id| id.starts_with(start)) {
-            let reading = self.base.engine.named_rows(Some(after), PAGE_SIZE);
-            let page = self.base.read("the tokens and links", None, reading).await?;
-            cursor = page.next;
-            rows.extend(page.items.into_iter().filter(|(id, _)| id.starts_with(start)));
-        }
-        Ok(rows)
     }
 }

@@ -23,9 +23,6 @@ pub use messages::Messages;
 pub use mirrors::MirrorWatch;
 pub use space::SpaceWatch;
 
-/// Most reads want a few rows, and other named rows follow them.
-const PAGE_SIZE: usize = 32;
-
 /// Receivers of messages, and scheduled mirrors.
 pub struct Monitoring {
     base: Arc<Base>,
@@ -45,15 +42,9 @@ impl Monitoring {
     /// Returns this replica's records whose row ids have a start, each with the rest of its id.
     async fn local_records(&self, start: &str) -> Result<Vec<(String, MonitoringRecord)>, ServiceError> {
         let mut records = Vec::new();
-        let mut cursor = Some(start.to_owned());
-        while let Some(after) = cursor.filter(|id| id.starts_with(start)) {
-            let reading = self.base.engine.named_rows(Some(after), PAGE_SIZE);
-            let page = self.base.read("the receivers and mirrors", None, reading).await?;
-            cursor = page.next;
-            for (id, row) in page.items {
-                if let (Some(rest), NamedRow::Monitoring(row)) = (id.strip_prefix(start), row) {
-                    records.push((rest.to_owned(), *row.record));
-                }
+        for (id, row) in self.base.rows_starting_with(start).await? {
+            if let (Some(rest), NamedRow::Monitoring(row)) = (id.strip_prefix(start), row) {
+                records.push((rest.to_owned(), *row.record));
             }
         }
         Ok(records)

@@ -207,7 +207,7 @@ impl Users {
 
     /// Reads a user's tokens from this replica's state, including those of links.
     pub(super) async fn tokens_of(&self, user: &User) -> Result<Vec<(String, TokenRow)>, ServiceError> {
-        let rows = self.access.rows_starting_with(&user.start_of_tokens()).await?;
+        let rows = self.base.rows_starting_with(&user.start_of_tokens()).await?;
         let is_own = |token: &TokenRow| token.kind.ownership().is_some_and(|own| own.user.id == user.id);
         let tokens = rows.into_iter().filter_map(|(id, row)| match row {
             NamedRow::Token(token) if is_own(&token) => Some((id, token)),

@@ -111,7 +111,7 @@ impl Users {
 
     /// Reads all users from this replica's state.
     async fn all(&self) -> Result<Vec<UserRow>, ServiceError> {
-        let rows = self.access.rows_starting_with(User::ROWS).await?;
+        let rows = self.base.rows_starting_with(User::ROWS).await?;
         let users = rows.into_iter().filter_map(|(_, row)| match row {
             NamedRow::User(row) => Some(row),
             _ => None,
