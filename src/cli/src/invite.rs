@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use zephyrfs_client::Url;
-use zephyrfs_proto::capability::JOINED;
 use zephyrfs_proto::coordinator::CreateInvitationRequest;
-use zephyrfs_tls::joined::token_id_of;
 use zephyrfs_tls::{Invitation, read_certificates};
 
 use crate::exit::{CliError, SECURE_CLUSTER};
@@ -41,33 +39,11 @@ pub(crate) struct InviteArgs {
     coordinator: Vec<String>,
 }
 
-/// The state of a name in the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum NameUse {
-    Free,
-    Taken,
-    /// A node has joined with it, but its token is gone.
-    Revoked,
-}
-
-impl NameUse {
-    async fn of(name: &str, session: &mut Session<'_>) -> Result<Self, CliError> {
-        let node = match session.send(session.api().node(name)).await {
-            Ok(response) => response.read()?,
-            Err(CliError::NotFound(_)) => return Ok(Self::Free),
-            Err(error) => return Err(error),
-        };
-        if !node.capabilities.contains_key(JOINED) {
-            return Ok(Self::Taken);
-        }
-        let own_token = token_id_of(name);
-        let mut pages = session.api().tokens();
-        while let Some(page) = session.next_page(&mut pages).await? {
-            if page.read()?.items.iter().any(|token| token.id == own_token) {
-                return Ok(Self::Taken);
-            }
-        }
-        Ok(Self::Revoked)
+async fn node_exists(name: &str, session: &mut Session<'_>) -> Result<bool, CliError> {
+    match session.send(session.api().node(name)).await {
+        Ok(_) => Ok(true),
+        Err(CliError::NotFound(_)) => Ok(false),
+        Err(error) => Err(error),
     }
 }
 
@@ -96,26 +72,21 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
         let problem = "an invitation needs a secure cluster, and a --ca-file with only its CAs";
         return Err(CliError::Local(format!("{problem}; {SECURE_CLUSTER}")));
     };
-    let name_use = match &args.name {
-        Some(name) => Some(NameUse::of(name, session).await?),
-        None => None,
+    let is_known = match &args.name {
+        Some(name) => node_exists(name, session).await?,
+        None => false,
     };
-    // An invitation that is bound to an id replaces that node's token. The coordinator refuses any other for an id that is taken.
-    let is_bound = args.node.is_some() || name_use == Some(NameUse::Revoked);
-    // A node that returns keeps its zone.
-    let own_zone = args.name.clone().filter(|_| !is_bound);
-    let node = args.name.or(args.node).unwrap_or_default();
     let body = CreateInvitationRequest {
         valid_for: format!("{}s", args.valid_for.as_secs()),
         uses: args.uses,
-        zone: args.zone.or(own_zone).unwrap_or_default(),
-        node_id: if is_bound { node.clone() } else { String::new() },
+        zone: args.zone.unwrap_or_default(),
+        node_id: args.node.clone().unwrap_or_default(),
         away_for: args
             .away_for
             .map_or_else(String::new, |span| format!("{}s", span.as_secs())),
     };
     let created = session
-        .send(session.api().create_invitation(&body))
+        .send(session.api().create_invitation(&body, args.name.as_deref()))
         .await?
         .read()?;
     let guessed = session
@@ -128,6 +99,7 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
         .into_iter()
         .find(|list| !list.is_empty())
         .unwrap_or(guessed);
+    let node = args.name.or(args.node).unwrap_or_default();
     let invitation = Invitation {
         coordinators: addresses
             .iter()
@@ -144,10 +116,10 @@ pub(crate) async fn run(args: InviteArgs, session: &mut Session<'_>) -> Result<(
         addresses.join(", "),
         created.id
     )));
-    if name_use == Some(NameUse::Taken) {
+    if is_known {
         session.output.note(&display::escaped(&format!(
-            "the node {node} exists, so this works only with its credentials. Choose another name for another machine. \
-             If {node} has lost its credentials, use `coordinator node invite --node {node}`"
+            "the node {node} exists, so this works only with its credentials, unless its access was revoked. \
+             Choose another name for another machine. If {node} has lost its credentials, use `coordinator node invite --node {node}`"
         )));
     }
     Ok(())

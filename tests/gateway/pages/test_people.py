@@ -1,5 +1,6 @@
 """Users on the status page, and their devices and keys in the file manager."""
 
+import subprocess
 import uuid
 
 import pytest
@@ -200,3 +201,18 @@ def test_invitation_has_the_name_of_its_node(page, network):
     page.refresh()
     page.until(lambda: page.find("dmitri"), "the node")
     page.shows("Invitation for emil")
+
+
+def test_invitation_cannot_take_the_place_of_a_node_that_got_its_name_first(page, network):
+    open_people(page, network)
+    page.press("Invite a volunteer…")
+    page.fill("Name of the node", "fatima")
+    page.press("Create the invitation")
+    late = page.value("Command").split()[3]
+    first = network.run("coordinator", "node", "invite", "fatima", *network.operator).strip()
+    network.start("store", f"--join={first}", "--data=fatima", "--listen=127.0.0.1:0", ready="Inventory sent")
+
+    command = [BINARIES / "store", f"--join={late}", "--data=second-fatima", "--listen=127.0.0.1:0"]
+    refused = subprocess.run(command, cwd=network.root, capture_output=True, text=True, timeout=60, check=False)
+    assert refused.returncode != 0
+    assert "its id is taken" in refused.stdout + refused.stderr

@@ -7,7 +7,7 @@ use zephyrfs_proto::rest::{
 };
 use zephyrfs_tls::joined::RelayCredentials;
 
-use super::{Api, ApiCall, Pages};
+use super::{Api, ApiCall, Pages, unencodable};
 use crate::{Request, RetrySafety};
 
 impl Api {
@@ -56,12 +56,15 @@ impl Api {
         self.call(Request::delete(["tokens", id], self.new_key()))
     }
 
-    /// Creates an invitation for storage nodes. Like [`Self::create_token`], it is not retried.
+    /// Creates an invitation for storage nodes, or for the one with a name. Like [`Self::create_token`], it is not retried.
     pub fn create_invitation(
         &self,
         invitation: &CreateInvitationRequest,
+        name: Option<&str>,
     ) -> ApiCall<'static, CreateInvitationResponse> {
-        self.post(&["invitations"], invitation, RetrySafety::Unsafe)
+        let request = Request::post(["invitations"], invitation, RetrySafety::Unsafe);
+        let request = request.map(|request| request.optional_query("name", name));
+        ApiCall::new(self, request.map_err(unencodable))
     }
 
     /// Asks whether a relay may serve a node. This needs no credentials.

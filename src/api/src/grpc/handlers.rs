@@ -694,7 +694,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::CreateInvitationRequest>,
     ) -> RpcResult<wire::CreateInvitationResponse> {
         let (context, message) = accept(request)?;
-        respond(self.service.access.create_invitation(message, context).await)
+        respond(
+            self.service
+                .access
+                .create_invitation(message, None, context)
+                .await,
+        )
     }
 
     async fn join_node(&self, request: Request<wire::JoinNodeRequest>) -> RpcResult<wire::NodeCertificate> {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::NamedChange;
-use zephyrfs_core::engine::At;
+use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::TokenKind;
 use zephyrfs_core::row::capability::{AWAY_FOR, JOINED, REGION, ZONE};
@@ -113,13 +114,14 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
 })
     }
 
-    /// Creates an invitation.
+    /// Creates an invitation. Unlike `node_id`, a `name` never lets a machine take the place of a working node.
     ///
     /// # Errors
     /// [`ServiceError`]; `ClusterRefused` unless the replica is configured for it.
     pub async fn create_invitation(
         &self,
         request: wire::CreateInvitationRequest,
+        name: Option<String>,
         context: RequestContext,
     ) -> Result<At<wire::CreateInvitationResponse>, ServiceError> {
         let wire::CreateInvitationRequest {
@@ -143,13 +145,24 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
         if valid_for.is_none() {
             return invalid("valid_for", "must be a duration from 1s to 366d");
         }
+        let name: Option<String> = optional_id(&self.base.limits, "name", name.unwrap_or_default())?;
+        if name.is_some() && (uses > 1 || !node_id.is_empty()) {
+            return invalid("name", "is for one node, and cannot be combined with node_id");
+        }
+        // An invitation that is bound to an id replaces that node's token. Any other is refused for an id that is taken.
+        // A node that returns keeps its zone.
+        let (node_id, zone) = match &name {
+            Some(name) if self.is_revoked_node(name, &context).await? => (name.clone(), zone),
+            Some(name) if zone.is_empty() => (node_id, name.clone()),
+            _ => (node_id, zone),
+        };
         let zone = Some(plain_text("zone", zone, self.base.limits.max_capability_length)?)
             .filter(|zone| !zone.is_empty());
         let away_for = self.validate_away_for(&away_for)?;
         let role = Role::Invitation.as_str().to_owned();
         let new = NewToken {
-            // The zone is usually the volunteer's name, which tells invitations apart.
-            name: zone.clone().unwrap_or_else(|| role.clone()),
+            // This tells invitations apart. The zone is usually the volunteer's name too.
+            name: name.or_else(|| zone.clone()).unwrap_or_else(|| role.clone()),
             role,
             node_id: optional_id(&self.base.limits, "node_id", node_id)?,
             valid_for,
@@ -180,6 +193,26 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
                 line: String::new(),
             },
         })
+    }
+
+    /// Returns true if a node has joined with this name, but its token is gone.
+    async fn is_revoked_node(&self, name: &str, context: &RequestContext) -> Result<bool, ServiceError> {
+        let node = NodeId::from(name);
+        let token = token_id_of(name);
+        let reads = ReadSet {
+            nodes: vec![node.clone()],
+            named: vec![token.clone()],
+            ..ReadSet::default()
+        };
+        let reading = self
+            .base
+            .view("the node", reads, Freshness::default(), context.deadline);
+        let view = reading.await?.value;
+        let has_joined = view
+            .nodes
+            .get(&node)
+            .is_some_and(|row| row.capabilities.contains_key(JOINED));
+        Ok(has_joined && !view.named.contains_key(&token))
     }
 
     fn validate_away_for(&self, text: &str) -> Result<Option<Millis>, ServiceError> {

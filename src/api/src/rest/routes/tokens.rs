@@ -218,11 +218,23 @@ async fn check_relay_pass(
     respond(checked, |is_admitted| CheckRelayPassResponse { is_admitted })
 }
 
+/// The parameter `name` of an invitation.
+struct NodeName(Option<String>);
+
+impl FromQuery for NodeName {
+    fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
+        Ok(Self(pairs.not_empty("name")?))
+    }
+}
+
 /// Create an invitation for storage nodes
 ///
 /// It is listed and revoked like a token.
 #[utoipa::path(
     post, path = "/api/v1/invitations", operation_id = "create_invitation", tag = "access",
+    params(
+        ("name" = Option<Id>, Query, description = "Name of the node, and its default zone. Unlike with `node_id`, no machine can take the place of a working node."),
+    ),
     request_body = CreateInvitationRequest,
     responses(
         (status = 200, description = "The invitation", body = CreateInvitationResponse),
@@ -233,11 +245,12 @@ async fn invite(
     State(state): State<RestState>,
     WriteContext(context): WriteContext,
     RequestedHost(host): RequestedHost,
+    Query(NodeName(name)): Query<NodeName>,
     JsonBody(body): JsonBody<CreateInvitationRequest>,
 ) -> ApiResult<CreateInvitationResponse> {
-    let node = body.node_id.clone();
+    let node = name.as_ref().unwrap_or(&body.node_id).clone();
     let authorities = state.service.directory.current()?.authorities;
-    let created = state.service.access.create_invitation(body, context).await;
+    let created = state.service.access.create_invitation(body, name, context).await;
     respond(created, |created| {
         let mut addresses = created.addresses.clone();
         if addresses.is_empty() {

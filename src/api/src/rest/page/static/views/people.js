@@ -14,10 +14,10 @@ import { userList } from "./users.js";
 /** @type {Record<string, string>} */
 const RIGHTS = { client: "Read and write", viewer: "Only read", operator: "Operator" };
 
-/** An invitation for an existing node would let another machine take its place. @param {string} name @param {Token[]} machines */
+/** No further machine can join with a name that is taken. @param {string} name @param {Token[]} machines */
 async function requireFree(name, machines) {
   if (!name) throw new InvalidInput("The node needs a name.");
-  if (machines.some(({ role, node_id }) => role === "invitation" && node_id === name))
+  if (machines.some((token) => token.role === "invitation" && (token.node_id ?? token.name) === name))
     throw new InvalidInput("There is an invitation for this name already. Revoke it first, or choose another name.");
   const { items } = await readNewest(["nodes"], { id: name });
   if (items.length || machines.some(({ node_id }) => node_id === name))
@@ -47,8 +47,8 @@ const invite = (machines) => ({
   send: async (value) => {
     const name = value("name");
     await requireFree(name, machines);
-    const body = { node_id: name, zone: value("zone") || name };
-    const { line } = await change({ method: "POST", path: ["invitations"], body });
+    const body = { zone: value("zone") };
+    const { line } = await change({ method: "POST", path: ["invitations"], query: { name }, body });
     return {
       title: `Send this command to the owner of ${name}`,
       content: html`${secret("Command", `sudo store join ${line} /mnt/disk`)}
@@ -71,7 +71,7 @@ function volunteer(token) {
   const { role, name, node_id, uses_left } = token;
   if (role !== "invitation")
     return tokenRow(token, node_id ? detailsLink("node", node_id) : html`<strong>${escaped(name)}</strong>`);
-  // An invitation has the name of its zone, if it has one.
+  // An invitation has the name of its node or of its zone, if it has one.
   const owner = node_id || (name !== role && uses_left === 1 ? name : "");
   const invited = owner ? escaped(owner) : counted(uses_left ?? 0, "more node");
   return tokenRow(token, html`<strong>Invitation for ${invited}</strong>`);
