@@ -22,6 +22,7 @@ mod inventories;
 mod jobs;
 mod lists;
 mod metrics;
+mod monitoring;
 mod node_map;
 mod nodes;
 mod panics;

@@ -11,7 +11,7 @@ impl Command {
                 true
             }
             Self::ChangeNamedRow(command) => {
-                matches!(&command.change, NamedChange::Create(new) if new.is_link())
+                matches!(&command.change, NamedChange::Create(new) if new.is_link() || new.is_mirror())
                     || matches!(&command.change, NamedChange::Keys(change) if change.adds_key())
                     || matches!(&command.change, NamedChange::User(change) if matches!(change.step, UserStep::Grant { by: Some(_), .. }))
             }

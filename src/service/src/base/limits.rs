@@ -50,6 +50,8 @@ section! {
     } derived {
         /// Files in one request.
         max_files_per_request: usize = 1_000,
+        /// Scheduled mirrors of all folders. The leader reads them all.
+        max_mirrors: usize = 5_000,
         /// Items on one page of a list.
         max_page_size: usize = 1_000,
         /// Ids in the filter of one watcher.

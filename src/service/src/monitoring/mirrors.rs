@@ -57,7 +57,7 @@ impl Monitoring {
     /// Records that a folder is mirrored with a period, and perhaps that a run has just succeeded.
     ///
     /// # Errors
-    /// [`ServiceError`]; `ClusterRefused` if its top-level folder has too many mirrors.
+    /// [`ServiceError`]; `ClusterRefused` if its top-level folder or the cluster has too many mirrors.
     pub async fn announce_mirror(
         &self,
         request: rest::AnnounceMirrorRequest,
@@ -79,7 +79,10 @@ impl Monitoring {
                     "this top-level folder has {MAX_MIRRORS} mirrors; end one with `coordinator notify forget FOLDER`"
                 )));
             }
-            None => (now, None),
+            None => {
+                self.require_room_for_mirror(&context).await?;
+                (now, None)
+            }
         };
         let mirror = Mirror {
             folder: folder.to_string(),
@@ -91,6 +94,18 @@ impl Monitoring {
         let index = self.write(start + &rest, record, &context).await?;
         let value = to_record(mirror, now);
         Ok(At { index, value })
+    }
+
+    /// Concurrent requests can exceed the limit by their number.
+    async fn require_room_for_mirror(&self, context: &RequestContext) -> Result<(), ServiceError> {
+        let _turn = self.base.search_turn(context).await?;
+        let limit = self.base.limits.max_mirrors;
+        if self.local_records(START).await?.len() >= limit {
+            return Err(refusal(format!(
+                "the cluster has {limit} mirrors; end one with `coordinator notify forget FOLDER`"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns the mirrors of the folders that the caller may read.

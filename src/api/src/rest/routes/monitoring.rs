@@ -122,7 +122,7 @@ async fn test_receiver(
     post, path = "/api/v1/mirrors", operation_id = "announce_mirror", tag = "monitoring", request_body = AnnounceMirrorRequest,
     responses(
         (status = 200, description = "The mirror", body = MirrorRecord),
-        (status = 409, description = "Its top-level folder has 100 mirrors.", body = ErrorBody),
+        (status = 409, description = "Its top-level folder has 100 mirrors, or the cluster has 5,000.", body = ErrorBody),
     ),
 )]
 async fn announce_mirror(

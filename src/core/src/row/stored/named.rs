@@ -136,6 +136,11 @@ impl NewRow {
         matches!(self.kind, StoredKind::Link(_))
     }
 
+    /// Returns true if the row is a scheduled mirror.
+    pub(crate) const fn is_mirror(&self) -> bool {
+        matches!(&self.kind, StoredKind::Monitoring(record) if matches!(**record, MonitoringRecord::Mirror(_)))
+    }
+
     /// Returns the row that is created at `now`.
     pub(crate) fn created_at(self, now: Timestamp) -> NamedRow {
         NamedRow::from(StoredNamedRow {

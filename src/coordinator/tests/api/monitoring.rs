@@ -1,0 +1,43 @@
+//! The limits of monitoring, and its records.
+
+use serde_json::json;
+use zephyrfs_core::Command;
+use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
+use zephyrfs_core::row::{Mirror, MonitoringRecord, NewRow};
+use zephyrfs_core::units::{Millis, Timestamp};
+
+use crate::harness::{Replica, START};
+
+fn creation(id: &str, record: MonitoringRecord) -> Command {
+    Command::ChangeNamedRow(ChangeNamedRow {
+        id: id.to_owned(),
+        change: NamedChange::Create(NewRow::monitoring(record)),
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirrors_of_all_folders_have_a_common_limit() {
+    let replica = Replica::start_with(|settings| settings.limits.max_mirrors = 2).await;
+    let announce = |folder: &str| replica.post("/api/v1/mirrors", json!({"folder": folder, "period": "1d"}));
+    assert_eq!(announce("a/").await.status, 200);
+    assert_eq!(announce("b/").await.status, 200);
+    announce("c/")
+        .await
+        .assert_error(409, "the cluster has 2 mirrors");
+    // A known mirror can still report.
+    assert_eq!(announce("a/").await.status, 200);
+    assert_eq!(replica.delete("/api/v1/mirrors?folder=b").await.status, 200);
+    assert_eq!(announce("c/").await.status, 200);
+}
+
+#[test]
+fn mirrors_add_data_but_the_records_of_the_leader_do_not() {
+    let mirror = Mirror {
+        folder: "a/".to_owned(),
+        period: Millis::new(1_000),
+        announced_at: Timestamp::from_millis(START),
+        succeeded_at: None,
+    };
+    assert!(creation("mirror-a", MonitoringRecord::Mirror(mirror)).adds_data());
+    assert!(!creation("space-used", MonitoringRecord::UsedSpace(Vec::new())).adds_data());
+}
