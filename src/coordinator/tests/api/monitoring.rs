@@ -1,12 +1,15 @@
 //! The limits of monitoring, and its records.
 
+use std::time::{Duration, Instant};
+
 use serde_json::json;
 use zephyrfs_core::Command;
 use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::row::{Mirror, MonitoringRecord, NewRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 
-use crate::harness::{Replica, START};
+use crate::harness::requests::plain;
+use crate::harness::{Replica, START, TIMEOUT};
 
 fn creation(id: &str, record: MonitoringRecord) -> Command {
     Command::ChangeNamedRow(ChangeNamedRow {
@@ -40,4 +43,26 @@ fn mirrors_add_data_but_the_records_of_the_leader_do_not() {
     };
     assert!(creation("mirror-a", MonitoringRecord::Mirror(mirror)).adds_data());
     assert!(!creation("space-used", MonitoringRecord::UsedSpace(Vec::new())).adds_data());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn third_search_for_mass_changes_waits_for_a_turn() {
+    let replica = Replica::scripted().await;
+    let search = |time: Duration| {
+        let mut context = plain();
+        context.deadline = Some(Instant::now() + time);
+        Box::pin(replica.service.health.mass_changes("a/".to_owned(), context))
+    };
+    replica.configure(|script| script.file_lists_hang = true);
+    let mut running = vec![search(TIMEOUT), search(TIMEOUT)];
+    for blocking in &mut running {
+        tokio::select! {
+            _ = blocking => panic!("the search must block"),
+            () = replica.scripted_engine().wait_until_blocked() => {}
+        }
+    }
+    replica.configure(|script| script.file_lists_hang = false);
+    assert!(search(Duration::from_millis(200)).await.is_err());
+    running.truncate(1);
+    assert!(search(TIMEOUT).await.unwrap().value.is_empty());
 }

@@ -32,6 +32,9 @@ const MAX_PAUSE: Duration = Duration::from_secs(60 * 60);
 /// Limit of the changes that a search keeps.
 const MAX_CHANGES: usize = 1_000;
 
+/// Requests that search at the same time. Each can hold half a million versions.
+pub(super) const TURNS: usize = 2;
+
 #[derive(Default)]
 struct Search {
     changes: Vec<MassChange>,
@@ -64,6 +67,12 @@ impl Health {
             .policies(context.freshness, context.deadline)
             .await?
             .index;
+        let waiting = async { Ok(self.survey_turns.acquire().await) };
+        let turn = self
+            .base
+            .read("the versions, behind other searches", context.deadline, waiting)
+            .await?;
+        let _turn = turn.map_err(|_never_closed| ServiceError::Internal)?;
         let mut search = Search::default();
         for start in starts {
             let folders = Folders {

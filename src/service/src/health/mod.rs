@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use crate::access::Access;
 use crate::base::Base;
@@ -50,6 +51,8 @@ pub struct Health {
     directory: Arc<DirectoryKeeper>,
     /// The shortest time after which a receiver wants to hear of a problem.
     message_delay: Mutex<Option<Duration>>,
+    /// Turns of requests for mass changes. They take long, so they do not use the turns of other searches.
+    survey_turns: Semaphore,
 }
 
 impl Health {
@@ -80,6 +83,7 @@ impl Health {
             drains: Arc::clone(drains),
             directory: Arc::clone(directory),
             message_delay: Mutex::default(),
+            survey_turns: Semaphore::new(mass_changes::TURNS),
         })
     }
 }

@@ -46,6 +46,8 @@ pub(crate) struct Script {
     pub(crate) loses_writes: bool,
     /// A scan of all chunks never returns its second page.
     pub(crate) scan_hangs: bool,
+    /// Lists of files never return.
+    pub(crate) file_lists_hang: bool,
     /// Fixed version of the list of nodes. Otherwise every write counts as a change to it.
     pub(crate) registry_version: Option<u64>,
     /// Reads panic.
@@ -100,6 +102,7 @@ impl ScriptedEngine {
                 version: Version::NEWEST,
                 loses_writes: false,
                 scan_hangs: false,
+                file_lists_hang: false,
                 registry_version: None,
                 panics: false,
                 rejects_writes: false,
@@ -280,6 +283,10 @@ impl Engine for ScriptedEngine {
         freshness: Freshness,
     ) -> Result<At<Page<FileId, FileRow>>, EngineError> {
         self.freshen(freshness).await?;
+        if self.script().file_lists_hang {
+            self.blocked.notify_one();
+            std::future::pending::<()>().await;
+        }
         Ok(self.read(|model| {
             let files = model.rows().into_iter().filter_map(|row| match row {
                 Row::File(id, file) if id.as_str().starts_with(prefix) => Some((id, file)),
