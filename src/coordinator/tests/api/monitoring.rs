@@ -1,12 +1,15 @@
 //! The limits of monitoring, and its records.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
+use tokio_util::sync::CancellationToken;
+use zephyrfs_coordinator::jobs::Jobs;
 use zephyrfs_core::Command;
 use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::row::{Mirror, MonitoringRecord, NewRow};
-use zephyrfs_core::units::{Millis, Timestamp};
+use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 
 use crate::harness::requests::plain;
 use crate::harness::{Replica, START, TIMEOUT};
@@ -65,4 +68,33 @@ async fn third_search_for_mass_changes_waits_for_a_turn() {
     assert!(search(Duration::from_millis(200)).await.is_err());
     running.truncate(1);
     assert!(search(TIMEOUT).await.unwrap().value.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn jobs_turn_the_samples_of_used_space_into_a_forecast() {
+    const DAY: u64 = 86_400_000;
+    let replica = Replica::start().await;
+    replica.register_nodes(&["a", "b", "c"]).await;
+    // Each day has filled as much as one node holds.
+    let sample = |day: u64| {
+        let at = Timestamp::from_millis(START - (2 - day) * DAY);
+        (at, ByteSize::new(day * 1_000_000_000))
+    };
+    let samples = MonitoringRecord::UsedSpace((0..3).map(sample).collect());
+    replica.execute(creation("space-used", samples)).await;
+
+    let stop = CancellationToken::new();
+    let jobs = Jobs::new(Arc::clone(&replica.engine), stop.clone());
+    replica.service.start_jobs(&jobs);
+    let started = Instant::now();
+    loop {
+        let status = replica.get("/api/v1/repair").await;
+        if status.body["problems"].to_string().contains("space_runs_out") {
+            break;
+        }
+        assert!(started.elapsed() < TIMEOUT, "{status:?}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    stop.cancel();
+    jobs.ended().await;
 }
