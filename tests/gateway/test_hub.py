@@ -283,6 +283,24 @@ def test_very_first_link_signs_a_laptop_in_and_the_operator_stays_signed_in(hub)
     assert "Signed in as ana" in hub.run("login", link)
 
 
+def test_hub_starts_and_leaves_another_login_alone(hub, tmp_path):
+    hub.start()
+    link = hub.run("user", "add", "ana", "--quota=1GB").strip()
+    (tmp_path / "laptop").mkdir()
+    second = Hub(tmp_path / "laptop", hub.stack)
+    second.run("login", link)
+    login = second.root / ".config/zephyrfs/login.json"
+    saved = login.read_text()
+
+    second.start()
+    assert login.read_text() == saved
+    second.run("file", "list")
+    options = re.search(r"--endpoint .*", second.process.log())[0].split()
+    assert "ana" not in second.run("user", "list", *options)
+    second.run("cluster", "replace-ca", f"--dir={second.directory}")
+    assert login.read_text() == saved
+
+
 def test_user_is_not_added_to_a_cluster_without_authentication(network):
     command = [BINARIES / "coordinator", "user", "add", "ana"]
     refusal = subprocess.run(command, env=network.environment, capture_output=True, text=True)

@@ -35,7 +35,7 @@ pub(super) fn replace(folder: &ClusterFolder, output: &mut Output<'_>) -> Result
     }
     folder.write_operator_keys()?;
     if let (Some(hub), Some(kit)) = (layout.hub(), folder.kit()?) {
-        folder.operator_login(hub)?.save()?;
+        folder.sign_operator_in(hub, None, output)?;
         return output.text(&format!(
             "{}The old kit no longer works.\n{}Then: coordinator cluster retire-ca --dir {}\n",
             kit.notice(),

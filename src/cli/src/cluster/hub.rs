@@ -7,14 +7,27 @@ use zephyrfs_client::Endpoints;
 use super::folder::{ClusterFolder, LAYOUT, OPERATOR, RECOVERY_KEY, local};
 use super::kit::Kit;
 use super::layout::{Host, Layout};
+use crate::arguments::Target;
 use crate::exit::CliError;
-use crate::login::{Credential, Login};
+use crate::login::{Credential, Login, SavedLogin};
 use crate::output::Output;
 
 const KIT: &str = "ca/kit.key";
 
 /// Name of the key for links and S3 keys, in the hub's own folder.
 pub const GATEWAY_KEY: &str = "shared.key";
+
+/// The public name may lead elsewhere from here, or nowhere while DNS is down.
+fn local_url(hub: &Host) -> String {
+    format!("https://localhost:{}", hub.grpc_port())
+}
+
+/// Returns true if this is the login of an operator for the port of a hub on this machine.
+fn is_login_for(login: &SavedLogin, hub: &Host) -> bool {
+    let endpoints = local_url(hub).parse::<Endpoints>();
+    let is_same = |target: Target| endpoints.is_ok_and(|endpoints| endpoints == target.endpoint);
+    login.has_certificate() && login.target().is_ok_and(is_same)
+}
 
 impl ClusterFolder {
     /// Returns the folder at a path, which need not exist yet.
@@ -83,16 +96,41 @@ impl ClusterFolder {
         self.change_layout(&layout, &layout, output)
     }
 
+    /// Signs this account in as the hub's operator, unless it has another login. `earlier` is a hub that this one replaces.
+    ///
+    /// # Errors
+    /// `Local` if a file cannot be read or written.
+    pub fn sign_operator_in(
+        &self,
+        hub: &Host,
+        earlier: Option<&Host>,
+        output: &mut Output<'_>,
+    ) -> Result<(), CliError> {
+        let is_own = |login: SavedLogin| {
+            is_login_for(&login, hub) || earlier.is_some_and(|earlier| is_login_for(&login, earlier))
+        };
+        // A login that cannot be read may still hold the only copy of a credential.
+        if SavedLogin::of_user().is_ok_and(|saved| saved.is_none_or(is_own)) {
+            return self.operator_login(hub)?.save().map(drop);
+        }
+        output.note(&format!(
+            "this account has another login, which stays, so commands do not act as this hub's operator. \
+             To change that, run `coordinator logout`, and start the hub again. Or add these options to each command: \
+             --endpoint {0} --ca-file {1}/ca.crt --cert-file {1}/operator.crt --key-file {1}/operator.key",
+            local_url(hub),
+            self.dir.join(OPERATOR).display()
+        ));
+        Ok(())
+    }
+
     /// Returns the operator's credentials for a hub on this machine.
     ///
     /// # Errors
     /// `Local` if a file cannot be read.
     pub fn operator_login(&self, hub: &Host) -> Result<Login, CliError> {
         let read = |name: &str| self.read(&format!("{OPERATOR}/{name}"));
-        // The public name may lead elsewhere from here, or nowhere while DNS is down.
-        let endpoints = format!("https://localhost:{}", hub.grpc_port()).parse::<Endpoints>();
         Ok(Login {
-            endpoints: endpoints.map_err(local)?,
+            endpoints: local_url(hub).parse::<Endpoints>().map_err(local)?,
             ca: Some(read("ca.crt")?),
             folder: None,
             credential: Credential::Certificate {

@@ -37,8 +37,11 @@ pub(crate) async fn run(command: &HubCommand, output: &mut Output<'_>) -> Result
         directory: &directory,
         is_service,
     };
+    let earlier = directory.settings()?.map(|earlier| earlier.host);
     let (settings, origin) = Box::pin(setup.prepare(output)).await?;
-    directory.cluster.operator_login(&settings.host)?.save()?;
+    directory
+        .cluster
+        .sign_operator_in(&settings.host, earlier.as_ref(), output)?;
     if is_service {
         Box::pin(start::as_service(&directory, &settings, origin, output)).await
     } else {
