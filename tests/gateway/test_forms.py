@@ -103,7 +103,8 @@ def test_link_may_repeat_headers_as_parameters(gateway, plain, s3, bucket, versi
         link = plain.generate_presigned_url("put_object", place) + "&Cache-Control=no-cache"
         link = link.replace("content-type=", "Content-Type=").replace("content-md5=", "Content-MD5=")
     else:
-        request = AWSRequest("PUT", f"{gateway.s3}/{bucket}/k?{urlencode(stated)}")
+        signed = {"Cache-Control": "no-cache", "x-amz-acl": "private"}
+        request = AWSRequest("PUT", f"{gateway.s3}/{bucket}/k?{urlencode(stated | signed)}", signed)
         S3SigV4QueryAuth(Credentials("zephyrfs", "zephyrfs"), "s3", "us-east-1").add_auth(request)
         link = request.url
     assert requests.put(link.replace("png", "svg"), b"image").status_code == 403

@@ -11,8 +11,8 @@
 
 use std::collections::HashMap;
 
+use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue};
 use chrono::NaiveDateTime;
 use data_encoding::HEXLOWER;
 use percent_encoding::{percent_decode_str, percent_encode, utf8_percent_encode};
@@ -20,7 +20,7 @@ use ring::digest::{SHA256, digest};
 use ring::hmac;
 
 use crate::failure::{Code, Failure, Result};
-use crate::files::{COMPONENT, PATH, set, text};
+use crate::files::{COMPONENT, PATH, query_of, set, text};
 use crate::secrets::MAX_LINK_SECONDS;
 
 /// Each kind of signed text starts with its own name, so one cannot pass as another.
@@ -243,16 +243,33 @@ impl<'r> Claim<'r> {
         }
     }
 
+    /// Returns the headers that a link has as parameters. Version 2 of the SDK for JavaScript signs them as headers too, but
+    /// browsers need not send them.
+    fn headers_in_link(&self, request: &Parts) -> HashMap<String, String> {
+        if self.lifetime.is_none() {
+            return HashMap::new();
+        }
+        let parameters = query_of(&request.uri).into_iter();
+        parameters
+            .map(|(name, value)| (name.to_ascii_lowercase(), value))
+            .filter(|(name, _)| name.starts_with("x-amz-") || is_repeated_header(name))
+            .collect()
+    }
+
     /// Returns a line `name:value,value` for each signed header.
     fn canonical_headers(&self, request: &Parts) -> String {
+        let parameters = self.headers_in_link(request);
         let mut lines = String::new();
         for name in self.signed_headers.split(';') {
-            let values: Vec<_> = request
-                .headers
-                .get_all(name)
-                .iter()
-                .map(canonical_value)
-                .collect();
+            let sent = request.headers.get_all(name).iter();
+            let mut values: Vec<_> = sent.map(|value| canonical_value(value.as_bytes())).collect();
+            if values.is_empty() {
+                values.extend(
+                    parameters
+                        .get(name)
+                        .map(|value| canonical_value(value.as_bytes())),
+                );
+            }
             lines.push_str(&format!("{name}:{}\n", values.join(",")));
         }
         lines
@@ -287,8 +304,8 @@ pub(super) fn wrong_signature() -> Failure {
 }
 
 /// Reduces each run of whitespace to one space.
-fn canonical_value(value: &HeaderValue) -> String {
-    let text = String::from_utf8_lossy(value.as_bytes());
+fn canonical_value(value: &[u8]) -> String {
+    let text = String::from_utf8_lossy(value);
     let words: Vec<_> = text.split_ascii_whitespace().collect();
     words.join(" ")
 }
