@@ -32,6 +32,7 @@ pub mod retention;
 pub mod revocations;
 pub mod row;
 pub mod sites;
+pub mod stack;
 pub mod store;
 pub mod units;
 pub mod upgrade;

@@ -2,11 +2,12 @@
 
 use crate::id::{FileId, Stage};
 use crate::retention::Retention;
+use crate::row::Versioning;
 use crate::units::Millis;
 use crate::view::View;
 
 /// A policy cannot switch off an inherited expiry, so its longest one stands for "never".
-const NEVER: Millis = Millis::from_seconds(36_500 * 86_400);
+pub(crate) const NEVER: Millis = Millis::from_seconds(36_500 * 86_400);
 
 /// Describes the worst loss of a file that moves to another id; `None` if it is protected at least as well there.
 ///
@@ -15,6 +16,8 @@ pub fn loss(view: &View, replication_factor: u32, old: &FileId, new: &FileId) ->
     let policies = &view.policies;
     let lifetime = |stage, file: &FileId| Retention::stored(view).lifetime(stage, file.as_str()).min(NEVER);
     let copies = |file| policies.copies(file).unwrap_or(replication_factor);
+    let versions = |file: &FileId| policies.version_settings(file.as_str());
+    let is_versioned = |file| versions(file).state() >= Versioning::On;
     if policies.publicity(new) > policies.publicity(old) {
         Some("be public")
     } else if lifetime(Stage::Current, new) < lifetime(Stage::Current, old) {
@@ -23,6 +26,10 @@ pub fn loss(view: &View, replication_factor: u32, old: &FileId, new: &FileId) ->
         Some("no longer have to be encrypted")
     } else if lifetime(Stage::Deleted, new) < lifetime(Stage::Deleted, old) {
         Some("keep its earlier versions for a shorter time")
+    } else if versions(new).default_lock() < versions(old).default_lock() {
+        Some("be locked less")
+    } else if is_versioned(old) && !is_versioned(new) {
+        Some("no longer have versioning")
     } else if copies(new) < copies(old) {
         Some("have fewer copies")
     } else {
@@ -45,7 +52,7 @@ pub fn publishes(view: &View, source: &FileId, target: &FileId) -> bool {
 mod tests {
     use super::{NEVER, loss};
     use crate::id::RequestId;
-    use crate::row::{PolicyRow, PolicySettings, Publicity};
+    use crate::row::{PolicyRow, PolicySettings, Publicity, Versioning};
     use crate::units::Millis;
     use crate::view::View;
 
@@ -53,7 +60,9 @@ mod tests {
     fn each_setting_is_a_loss_in_one_direction_only() {
         type Change = fn(&mut PolicySettings);
         // The policy of `p/`, and whether a file loses by entering it, and by leaving it.
-        let table: [(Change, bool, bool); 8] = [
+        let table: [(Change, bool, bool); 10] = [
+            (|p| p.versions.lock_for = Some(NEVER), false, true),
+            (|p| p.versions.versioning = Some(Versioning::On), false, true),
             (|p| p.public = Some(Publicity::On), true, false),
             (|p| p.expire_after = Some(Millis::new(1)), true, false),
             (|p| p.expire_after = Some(NEVER), false, false),

@@ -339,6 +339,36 @@ pub enum Rejection {
         /// The rule and the next step, in words.
         reason: String,
     },
+    /// A lock forbids the change.
+    #[error("{reason}")]
+    #[serde(rename = "Locked@17")]
+    Locked {
+        /// The version, the rule and the next step, in words.
+        reason: String,
+    },
+    /// A client has asked for a lock where the policy permits none.
+    #[error(
+        "file {file} cannot be locked; an operator can permit locks on files with `coordinator policy set FOLDER/ --versioning lockable`"
+    )]
+    #[serde(rename = "NotLockable@17")]
+    NotLockable {
+        /// Id of the file.
+        file: FileId,
+    },
+    /// The date of a new lock has passed.
+    #[error("the lock of file {file} must end in the future; check the date, and the clocks of both sides")]
+    #[serde(rename = "LockInPast@17")]
+    LockInPast {
+        /// Id of the file.
+        file: FileId,
+    },
+    /// The versions of a file are no longer those that the proposer has read.
+    #[error("the versions of file {file} keep changing; retry")]
+    #[serde(rename = "VersionsChanged@17")]
+    VersionsChanged {
+        /// Id of the file.
+        file: FileId,
+    },
 }
 
 fn describe_full_history(

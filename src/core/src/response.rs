@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::id::{ChunkId, NodeId};
+use crate::row::VersionId;
 use crate::status::NodeStatus;
 
 /// Response to a command that took effect.
@@ -149,6 +150,9 @@ pub enum Response {
     FilePromoted {
         /// Difference from the previous file.
         outcome: FileOutcome,
+        /// Its id, if the folder has versioning.
+        #[serde(default, rename = "version@17")]
+        version: Option<VersionId>,
     },
     /// Uploads and deleted versions were discarded.
     #[serde(rename = "FilesDiscarded@10")]
@@ -159,6 +163,15 @@ pub enum Response {
     /// A policy was changed or applied.
     #[serde(rename = "PoliciesChanged@10")]
     PoliciesChanged,
+    /// The file has the marker of a deletion now.
+    #[serde(rename = "FileMarked@17")]
+    FileMarked {
+        /// Id of the marker.
+        version: VersionId,
+    },
+    /// A version was withdrawn, or its lock was changed.
+    #[serde(rename = "VersionChanged@17")]
+    VersionChanged,
 }
 
 /// Nodes that a client can use for a chunk of its upload.

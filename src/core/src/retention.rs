@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 use crate::id::{FileId, Stage};
-use crate::row::{ClusterRow, Fate, FileKind, FileRow, Gap, History, Policies, PolicyRow, Reprieve};
+use crate::row::{
+    ClusterRow, Fate, FileKind, FileRow, Gap, History, Policies, PolicyRow, Reprieve, Standing,
+};
 use crate::units::{Millis, Timestamp};
 use crate::view::View;
 
@@ -29,7 +31,10 @@ pub struct Retention<'v> {
 
 /// Returns the time from which the lifetime of a file in any stage counts.
 pub(crate) fn idle_since(file: &FileId, row: &FileRow) -> Timestamp {
-    file.deleted_at().unwrap_or(row.written_at())
+    match row.standing() {
+        Standing::Withdrawn(at) => at,
+        _ => file.deleted_at().unwrap_or(row.written_at()),
+    }
 }
 
 /// Returns true if a policy keeps track of the history of its files, instead of a shorter prefix or the cluster.
@@ -138,7 +143,51 @@ impl<'v> Retention<'v> {
 
     /// Returns the earliest time at which a file in any stage expires; `None` if it does not.
     pub fn end(&self, file: &FileId, row: &FileRow) -> Option<Timestamp> {
-        let start = idle_since(file, row);
+        if file.stage() != Stage::Deleted {
+            return self.end_from(idle_since(file, row), file, row);
+        }
+        let start = if row.is_listed() {
+            self.listed_until(file, row)?
+        } else {
+            idle_since(file, row)
+        };
+        Some(self.end_from(start, file, row)?.max(self.locked_until(row)?))
+    }
+
+    /// Returns the earliest time at which the leader ends or withdraws a row; `None` if it does neither.
+    pub fn due_at(&self, file: &FileId, row: &FileRow) -> Option<Timestamp> {
+        if row.is_listed() {
+            self.listed_until(file, row)
+        } else {
+            self.end(file, row)
+        }
+    }
+
+    /// Returns true if the leader should end or withdraw a row now.
+    pub fn is_due(&self, file: &FileId, row: &FileRow, now: Timestamp) -> bool {
+        if !row.is_listed() {
+            return self.has_expired(file, row, now);
+        }
+        self.listed_until(file, row).is_some_and(|end| end <= now)
+            && self
+                .cluster
+                .is_some_and(|cluster| cluster.is_supervised_since_before(now, now))
+    }
+
+    fn listed_until(&self, file: &FileId, row: &FileRow) -> Option<Timestamp> {
+        let span = self.policies.version_settings(file.parts().0).keep_versions?;
+        Some(self.after(file.deleted_at()?, span).max(self.locked_until(row)?))
+    }
+
+    /// Returns the end of a row's lock; `None` while it is held.
+    fn locked_until(&self, row: &FileRow) -> Option<Timestamp> {
+        let lock = row.lock();
+        let end = lock.term.map(|term| self.after(term.since, term.lasts));
+        (!lock.is_held).then(|| end.unwrap_or_default())
+    }
+
+    /// Returns the end of a row whose lifetime counts from `start`.
+    fn end_from(&self, start: Timestamp, file: &FileId, row: &FileRow) -> Option<Timestamp> {
         // A link may lead to versions under any policy, through further links.
         if row.provenance.fate == Fate::Purged && row.links_names(file) {
             return Some(start.plus(self.longest_retention()));
@@ -181,7 +230,8 @@ impl<'v> Retention<'v> {
             self.lifetime(file.stage(), file.parts().0)
                 .min(self.lifetimes.deleted)
         };
-        self.end(file, row).is_some_and(|end| end <= now)
+        !row.is_listed()
+            && self.end(file, row).is_some_and(|end| end <= now)
             && self
                 .cluster
                 .is_some_and(|cluster| cluster.is_supervised_since_before(now.minus(grace), now))

@@ -44,6 +44,7 @@ impl DeleteFile {
         if is_kept(&self.file, file, self.keep_for, (view, context)) {
             let mut draft = Draft::new(view, context);
             draft.keep_version(id, &self.file, file);
+            draft.mark_deletion(id, &self.file);
             draft.delete_file(&self.file, context.now);
             return draft.finish(Response::FileDeleted);
         }
@@ -52,6 +53,7 @@ impl DeleteFile {
         if Draft::is_needed(&self.file, view) {
             let mut draft = Draft::new(view, context);
             draft.apply(mutations);
+            draft.mark_deletion(id, &self.file);
             return draft.finish(Response::FileDeleted);
         }
         Ok(Effects {
@@ -100,6 +102,43 @@ impl DeleteWithFolder {
             if let Mutation::PutFile(_, version) = mutation {
                 version.provenance.deleted_levels = self.levels;
             }
+        }
+        Ok(effects)
+    }
+}
+
+/// Deletes a file as S3 does, and names the marker that follows.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MarkDeleted {
+    /// The deletion.
+    pub deletion: DeleteFile,
+    /// As [`DeleteFileIf::hash`].
+    pub hash: Option<ContentHash>,
+    /// A file that does not exist gets a marker too.
+    pub may_be_missing: bool,
+}
+
+impl MarkDeleted {
+    pub(super) fn decide(&self, id: RequestId, view: &View, context: &Context) -> Result<Effects, Rejection> {
+        let file = &self.deletion.file;
+        let mut effects = if let Some(hash) = self.hash.clone() {
+            let deletion = self.deletion.clone();
+            DeleteFileIf { deletion, hash }.decide(id, view, context)?
+        } else if view.files.contains_key(file) || !self.may_be_missing {
+            self.deletion.decide(id, view, context)?
+        } else {
+            let mut draft = Draft::new(view, context);
+            draft
+                .mark_deletion(id, file)
+                .ok_or_else(|| Rejection::missing(file))?;
+            draft.finish(Response::FileDeleted)?
+        };
+        let marker = effects.mutations.iter().find_map(|mutation| match mutation {
+            Mutation::PutFile(_, row) if row.is_marker() => Some(row.version_id()),
+            _ => None,
+        });
+        if let Some(version) = marker {
+            effects.response = Response::FileMarked { version };
         }
         Ok(effects)
     }

@@ -3,8 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::draft::Draft;
+use super::withdraw_version::withdraw;
 use crate::context::Context;
 use crate::effects::Effects;
+use crate::gate::locks::is_locked;
 use crate::id::{FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::Response;
@@ -13,7 +15,8 @@ use crate::row::{Fate, FileChunk};
 
 use crate::view::{ReadSet, View};
 
-/// Deletes uploads and deleted versions for good. Current files are only deleted if they have expired, and can be restored.
+/// Deletes uploads and deleted versions for good, unless they are locked. Current files are only deleted if they have expired, and
+/// can be restored. Likewise, a listed version that has expired is only withdrawn.
 ///
 /// The grace period of their chunks counts from the deletion, or from the last renewal of the upload. So keeping them costs no
 /// additional time, and a state that was restored since then takes the chunks for unknown.
@@ -48,9 +51,10 @@ impl DiscardFiles {
             let Some(row) = draft.view.files.get(id) else {
                 continue;
             };
-            let is_due = self.lifetimes.map_or(!id.is_current(), |lifetimes| {
-                Retention::new(view, lifetimes).has_expired(id, row, context.now)
-            });
+            let is_due = match self.lifetimes {
+                Some(lifetimes) => Retention::new(view, lifetimes).is_due(id, row, context.now),
+                None => !id.is_current() && !is_locked(row, view, context),
+            };
             // Only the first sharer is loaded, so the next home is unknown once another file has left the chunk.
             let lacks_heir = |FileChunk { id: chunk, .. }: &FileChunk| {
                 draft.view.chunks.get(chunk).is_some_and(|row| {
@@ -61,7 +65,11 @@ impl DiscardFiles {
                 continue;
             }
             let since = idle_since(id, row);
+            let ended_at = id.deleted_at().unwrap_or(since);
             match (id.stage(), self.lifetimes) {
+                (Stage::Deleted, lifetimes) if row.is_marker() || row.is_listed() && lifetimes.is_some() => {
+                    withdraw(id, &mut draft, context.now);
+                }
                 (Stage::Current, Some(lifetimes)) => {
                     let uploaded = view.cluster.as_ref().and_then(|cluster| cluster.keep_uploaded);
                     let keep_for = lifetimes.deleted.max(uploaded.unwrap_or_default());
@@ -74,7 +82,7 @@ impl DiscardFiles {
                 {
                     let version = row.clone();
                     if version.is_uploaded() && version.provenance.fate != Fate::Updated {
-                        forget(&mut draft.view, id.parts().0, since);
+                        forget(&mut draft.view, id.parts().0, ended_at);
                     }
                     draft.put_file(id, version.purged());
                     draft.release(id, &version, since);
@@ -82,7 +90,7 @@ impl DiscardFiles {
                 (Stage::Deleted, Some(_)) if context.records_history() => {
                     // The next version reveals this gap, so the history of other files need not end here.
                     if row.provenance.fate != Fate::Updated {
-                        forget(&mut draft.view, id.parts().0, since);
+                        forget(&mut draft.view, id.parts().0, ended_at);
                     }
                     draft.delete_file(id, since);
                 }

@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 
 use super::copies::may_exist_unconfirmed;
+use super::editions::Editions;
 use super::{budgets, release};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::id::{ChunkId, FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::Response;
-use crate::row::{AppliedPolicies, ChunkRow, Fate, FileChunk, FileRow};
+use crate::row::{AppliedPolicies, ChunkRow, Fate, FileChunk, FileRow, Standing, VersionId};
 use crate::units::{ByteSize, Millis, Timestamp};
 use crate::view::View;
 
@@ -121,7 +122,17 @@ impl<'v> Draft<'v> {
             row.provenance.moved_to = self.new_name(file);
             self.keep_version(proposal, file, &row);
         }
+        self.mark_deletion(proposal, file);
         self.delete_file(file, self.context.now);
+    }
+
+    /// Leaves the marker of a file's deletion, if its folder has versioning. Returns the id of the marker.
+    pub(super) fn mark_deletion(&mut self, proposal: RequestId, file: &FileId) -> Option<VersionId> {
+        let editions = Editions::of(file, &self.before.policies, self.context);
+        let marker = editions.marker(proposal, self.before.files.get(file))?;
+        let version = marker.version_id();
+        self.put_file(&file.marker(self.context.now, proposal), marker);
+        Some(version)
     }
 
     /// Returns the id to which this command has moved a file. A folder has a record of its own.
@@ -160,7 +171,12 @@ impl<'v> Draft<'v> {
 
     /// Keeps a file that is deleted or replaced as a deleted version.
     pub(super) fn keep_version(&mut self, proposal: RequestId, file: &FileId, row: &FileRow) {
-        self.put_file(&file.deleted(self.context.now, proposal), row.clone());
+        let mut version = row.clone();
+        let editions = Editions::of(file, &self.before.policies, self.context);
+        if row.standing() == Standing::Unlisted && editions.lists(row) {
+            version.edition_mut().standing = Standing::Listed;
+        }
+        self.put_file(&file.deleted(self.context.now, proposal), version);
     }
 
     /// Applies the policies to the changed files, and returns all changes.
@@ -286,7 +302,8 @@ impl<'v> Draft<'v> {
     }
 }
 
-/// Returns true if a file that is deleted or replaced is kept: the policy says so, and it may once have had all its content.
+/// Returns true if a file that is deleted or replaced is kept: it has a lock, or the policy says so and it may once have had all
+/// its content.
 pub(crate) fn is_kept(
     file: &FileId,
     row: &FileRow,
@@ -297,7 +314,9 @@ pub(crate) fn is_kept(
         let row = view.chunks.get(&chunk.id);
         row.is_some_and(|row| row.was_stored() || may_exist_unconfirmed(row, view, context))
     };
-    view.policies.keep_deleted(file, default).get() > 0 && row.chunks.iter().all(had_content)
+    let is_wanted = view.policies.keep_deleted(file, default).get() > 0
+        || Editions::of(file, &view.policies, context).lists(row);
+    row.lock().is_set() || is_wanted && row.chunks.iter().all(had_content)
 }
 
 /// Lets a chunk refer to a file that has it at an index. The file becomes the home if its stage is earlier.

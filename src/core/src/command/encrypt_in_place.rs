@@ -38,7 +38,11 @@ impl EncryptInPlace {
     }
 
     pub(super) fn reads(&self) -> ReadSet {
-        self.composition().reads()
+        ReadSet {
+            // It tells whether a lock has ended.
+            cluster: true,
+            ..self.composition().reads()
+        }
     }
 
     pub(super) fn decide(&self, view: &View, context: &Context) -> Result<Effects, Rejection> {
@@ -75,6 +79,7 @@ impl EncryptInPlace {
         draft.release(&self.target, old, context.now);
         draft.finish(Response::FilePromoted {
             outcome: FileOutcome::Updated,
+            version: None,
         })
     }
 

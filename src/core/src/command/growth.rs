@@ -15,6 +15,7 @@ impl Command {
                     || matches!(&command.change, NamedChange::Keys(change) if change.adds_key())
                     || matches!(&command.change, NamedChange::User(change) if matches!(change.step, UserStep::Grant { by: Some(_), .. }))
             }
+            Self::MarkDeleted(command) => command.may_be_missing,
             Self::RegisterNode(_)
             | Self::UnregisterNode(_)
             | Self::SetNodeState(_)
@@ -42,6 +43,8 @@ impl Command {
             | Self::RecordVerifications(_)
             | Self::RevokeDeletions(_)
             | Self::EncryptInPlace(_)
+            | Self::WithdrawVersion(_)
+            | Self::ChangeLock(_)
             | Self::DiscardFiles(_)
             | Self::ChangePolicy(_)
             | Self::ApplyPolicies(_)

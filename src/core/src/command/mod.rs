@@ -9,6 +9,7 @@ mod assign_verifications;
 mod author;
 mod budgets;
 mod change_keys;
+mod change_lock;
 mod change_named_row;
 mod change_user;
 mod compose_file;
@@ -17,6 +18,7 @@ mod delete_copies;
 mod delete_file;
 mod discard_files;
 mod draft;
+mod editions;
 mod encrypt_in_place;
 mod expire_nodes;
 mod finish_drains;
@@ -43,6 +45,7 @@ mod trim_copies;
 mod unregister_node;
 mod update_chunk_locations;
 mod update_cluster;
+mod withdraw_version;
 mod write_off_nodes;
 
 use serde::{Deserialize, Serialize};
@@ -53,13 +56,15 @@ pub use assign_replicas::{AssignReplicas, CopyPlan};
 pub use assign_verifications::{AssignVerifications, VerificationPlan};
 pub use author::Author;
 pub use change_keys::KeyChange;
+pub use change_lock::ChangeLock;
 pub use change_named_row::{ChangeNamedRow, NamedChange};
 pub use change_user::{UserChange, UserStep};
 pub use compose_file::{ComposeFile, FolderRename, Source, VouchedCopy, confirmed_copies};
 pub use delete_copies::DeleteCopies;
-pub use delete_file::{DeleteFile, DeleteFileIf, DeleteWithFolder};
+pub use delete_file::{DeleteFile, DeleteFileIf, DeleteWithFolder, MarkDeleted};
 pub use discard_files::DiscardFiles;
 pub(crate) use draft::is_kept;
+pub use editions::NewVersion;
 pub use encrypt_in_place::EncryptInPlace;
 pub use expire_nodes::ExpireNodes;
 pub use finish_drains::FinishDrains;
@@ -84,6 +89,7 @@ pub use trim_copies::{TrimCopies, TrimPlan};
 pub use unregister_node::UnregisterNode;
 pub use update_chunk_locations::{LocationChange, UpdateChunkLocations};
 pub use update_cluster::UpdateCluster;
+pub use withdraw_version::{Position, Seen, WithdrawVersion};
 pub use write_off_nodes::WriteOffNodes;
 
 use crate::context::Context;
@@ -194,6 +200,15 @@ pub enum Command {
     /// Gives a file or a version encrypted chunks.
     #[serde(rename = "EncryptInPlace@17")]
     EncryptInPlace(EncryptInPlace),
+    /// Deletes a file, and names the marker that follows.
+    #[serde(rename = "MarkDeleted@17")]
+    MarkDeleted(MarkDeleted),
+    /// Takes a version off S3's list.
+    #[serde(rename = "WithdrawVersion@17")]
+    WithdrawVersion(WithdrawVersion),
+    /// Changes the lock of a version.
+    #[serde(rename = "ChangeLock@17")]
+    ChangeLock(ChangeLock),
     /// Deletes a remembered request.
     #[cfg(test)]
     #[serde(rename = "ForgetRequest@18")]
@@ -236,6 +251,9 @@ impl Command {
             Self::PromoteFile(command) => command.composition().reads(),
             Self::ComposeFile(command) => command.reads(),
             Self::EncryptInPlace(command) => command.reads(),
+            Self::MarkDeleted(command) => command.deletion.reads(),
+            Self::WithdrawVersion(command) => command.reads(),
+            Self::ChangeLock(command) => command.reads(),
             Self::DiscardFiles(command) => command.reads(),
             Self::ChangePolicy(_) => ChangePolicy::reads(),
             Self::ApplyPolicies(command) => command.reads(),
@@ -255,7 +273,12 @@ impl Command {
             Self::RecordHeartbeats(_) => "record_heartbeats",
             Self::ExpireNodes(_) => "expire_nodes",
             Self::RegisterFile(_) => "register_file",
-            Self::DeleteFile(_) | Self::DeleteFileIf(_) | Self::DeleteWithFolder(_) => "delete_file",
+            Self::DeleteFile(_)
+            | Self::DeleteFileIf(_)
+            | Self::DeleteWithFolder(_)
+            | Self::MarkDeleted(_) => "delete_file",
+            Self::WithdrawVersion(_) => "withdraw_version",
+            Self::ChangeLock(_) => "change_lock",
             Self::UpdateChunkLocations(_) => "update_chunk_locations",
             Self::ReleaseChunks(_) => "release_chunks",
             Self::ForgetExpired(_) => "forget_expired",
@@ -345,6 +368,9 @@ impl Command {
             Self::PromoteFile(command) => command.decide(id, view, context),
             Self::ComposeFile(command) => command.decide(id, view, context),
             Self::EncryptInPlace(command) => command.decide(view, context),
+            Self::MarkDeleted(command) => command.decide(id, view, context),
+            Self::WithdrawVersion(command) => command.decide(id, view, context),
+            Self::ChangeLock(command) => command.decide(view, context),
             Self::DiscardFiles(command) => command.decide(id, view, context),
             Self::ChangePolicy(command) => command.decide(id, view, context),
             Self::ApplyPolicies(command) => command.decide(view, context),

@@ -9,7 +9,7 @@ use crate::id::{FileId, RequestId, Stage};
 use crate::rejection::Rejection;
 use crate::response::Response;
 use crate::retention::{Retention, forget};
-use crate::row::{Coverage, Policies, PolicyRow, PolicySettings, Publicity};
+use crate::row::{Coverage, Policies, PolicyRow, PolicySettings, Publicity, VersionChange};
 use crate::units::{ByteSize, Millis};
 use crate::view::{ReadSet, View};
 
@@ -48,6 +48,9 @@ pub struct ChangePolicy {
     /// See [`PolicySettings::history_budget`].
     #[serde(default, rename = "history_budget@17")]
     pub history_budget: Option<Option<ByteSize>>,
+    /// See [`PolicySettings::versions`].
+    #[serde(default, rename = "versions@17")]
+    pub versions: VersionChange,
 }
 
 impl ChangePolicy {
@@ -76,6 +79,7 @@ impl ChangePolicy {
             public: self.public.unwrap_or(old.public),
             data_shards: self.data_shards.unwrap_or(old.data_shards),
             history_budget: self.history_budget.unwrap_or(old.history_budget),
+            versions: old.versions.changed(self.versions),
             is_lifecycle_rule: self.expire_after.map_or(old.is_lifecycle_rule, |new| {
                 new.is_some() && self.is_lifecycle_rule
             }),

@@ -65,6 +65,9 @@ impl Version {
     /// Named rows hold receivers of messages, scheduled mirrors, and samples of the used space.
     pub const MONITORING: Self = Self(17);
 
+    /// First version with listed versions and locks.
+    pub const LOCKS: Self = Self(17);
+
     /// The newest version that this program supports.
     pub const NEWEST: Self = Self(17);
     /// The next version, which only tests support.

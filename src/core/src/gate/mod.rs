@@ -1,10 +1,11 @@
 //! The one gate for everything that destroys.
 //!
-//! [`versions`] says when a version of a file may end, and [`copies`] when a node may delete a copy or a shard. Commands and planners
-//! ask them, and leave out what has to stay. `check` then asks again about the result of every decision, so a command that has
-//! forgotten to ask is rejected.
+//! [`versions`] says when a version of a file may end, [`locks`] when a lock may, and [`copies`] when a node may delete a copy or a
+//! shard. Commands and planners ask them, and leave out what has to stay. `check` then asks again about the result of every
+//! decision, so a command that has forgotten to ask is rejected.
 
 pub mod copies;
+pub mod locks;
 #[cfg(test)]
 mod tests;
 pub mod versions;
@@ -42,6 +43,8 @@ impl Mandate {
             Command::DeleteFileIf(command) => Self::Write(command.deletion.keep_for),
             Command::DeleteWithFolder(command) => Self::Write(command.deletion.keep_for),
             Command::PromoteFile(command) => Self::Write(command.keep_for),
+            Command::MarkDeleted(command) => Self::Write(command.deletion.keep_for),
+            Command::WithdrawVersion(command) => Self::Write(command.keep_for),
             Command::ComposeFile(command) => Self::Write(command.keep_for),
             Command::DiscardFiles(command) => command.lifetimes.map_or(Self::Purge, Self::Expiry),
             Command::EncryptInPlace(_) => Self::Encryption,
@@ -54,7 +57,7 @@ impl Mandate {
 /// Checks that the mutations of a command destroy nothing before its time.
 ///
 /// # Errors
-/// [`Rejection::Protected`], or [`Rejection::ChunkConflict`] for other content under a hash.
+/// [`Rejection::Locked`], [`Rejection::Protected`], or [`Rejection::ChunkConflict`] for other content under a hash.
 pub(crate) fn check(
     command: &Command,
     mutations: &[Mutation],
@@ -62,6 +65,7 @@ pub(crate) fn check(
     context: &Context,
 ) -> Result<(), Rejection> {
     let mandate = Mandate::of(command);
+    locks::check(command, mutations, view, context)?;
     versions::check(mandate, mutations, view, context)?;
     copies::check(command, mandate, mutations, view, context)
 }

@@ -24,6 +24,7 @@ pub(crate) fn may_end(
 ) -> bool {
     match (file.stage(), mandate) {
         (Stage::Upload, _) | (Stage::Deleted, Mandate::Purge) => true,
+        (Stage::Deleted, _) if row.is_marker() => true,
         (Stage::Current, Mandate::Write(keep_for)) => !is_kept(file, row, keep_for, (view, context)),
         (Stage::Current, Mandate::Expiry(lifetimes)) => {
             let keep_for = Retention::new(view, lifetimes).lifetime(Stage::Deleted, file.as_str());
@@ -39,11 +40,18 @@ pub(crate) fn may_end(
 /// Returns true if a deleted version has to end, so that `file` can give one of its chunk ids other content.
 ///
 /// The previous server's protocol allows that, and nodes keep only one content under an id. It never concerns an uploaded chunk.
-/// Where a policy keeps versions, a file can only displace its own. The view must have the policies of the version.
+/// Where a policy keeps versions, a file can only displace its own, and never a locked one. The view must have the version and its
+/// policies.
 pub fn gives_way(version: &FileId, file: &FileId, (id, chunk): (&ChunkId, &ChunkRow), view: &View) -> bool {
     let is_own = version.parts().0 == file.parts().0;
     let has_policy = view.policies.keep_deleted(version, Millis::new(0)).get() > 0;
-    version.stage() == Stage::Deleted && !is_named_by_content(id, chunk) && (is_own || !has_policy)
+    let row = view.files.get(version);
+    let is_wanted = has_policy || row.is_some_and(FileRow::is_listed);
+    let has_lock = row.is_some_and(|row| row.lock().is_set());
+    version.stage() == Stage::Deleted
+        && !is_named_by_content(id, chunk)
+        && (is_own || !is_wanted)
+        && !has_lock
 }
 
 /// Returns true if the id of a chunk is its hash, as in all uploads.

@@ -38,6 +38,7 @@ pub use problem::{Details, ExpiringCertificate, Problem, ProblemKind, Severity};
 pub use replicas::{ReplicaFacts, ReplicaProblem, replica_problems};
 pub use text::describe_links;
 pub use text::first_names;
+pub(crate) use text::span;
 pub use tickets::{condition_by_tickets, nodes_without_tickets};
 pub use uploads::{CanStore, Prospect, Space};
 pub use watched::WatchFacts;

@@ -44,6 +44,14 @@ impl Stage {
     }
 }
 
+impl RequestId {
+    /// Returns enough of the id to tell apart the proposals that change one file in one millisecond.
+    pub(crate) const fn short(self) -> u32 {
+        let [.., a, b, c, d] = *self.as_bytes();
+        u32::from_be_bytes([a, b, c, d])
+    }
+}
+
 impl FileId {
     /// Returns the id of a part: an upload of this file that is composed of others. Unlike theirs, its id does not determine its content.
     #[must_use]
@@ -88,12 +96,23 @@ impl FileId {
     /// Returns the id of the version that a proposal deletes or replaces. Versions sort by their time.
     #[must_use]
     pub fn deleted(&self, at: Timestamp, proposal: RequestId) -> Self {
-        let [.., a, b, c, d] = *proposal.as_bytes();
-        let unique = u32::from_be_bytes([a, b, c, d]);
+        let unique = proposal.short();
         self.staged(
             Stage::Deleted,
             &format!("{:0TIME_DIGITS$x}{unique:08x}", at.as_millis()),
         )
+    }
+
+    /// Returns the id of the marker that a proposal leaves. It sorts just after the version that the proposal ends.
+    #[must_use]
+    pub fn marker(&self, at: Timestamp, proposal: RequestId) -> Self {
+        Self::new(format!("{}-marker", self.deleted(at, proposal)))
+    }
+
+    /// Returns an id just before the versions of this file that ended at or after a time.
+    #[must_use]
+    pub fn versions_from(&self, at: Timestamp) -> Self {
+        self.staged(Stage::Deleted, &format!("{:0TIME_DIGITS$x}", at.as_millis()))
     }
 
     /// Returns the stage of the file.

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use super::{Grants, Revocations};
+use crate::protection::NEVER;
 use crate::row::{Policies, PolicyRow, PolicySettings};
 
 /// Returns the value of a setting in the longest prefix that has it.
@@ -23,6 +24,24 @@ impl Revocations {
             "unencrypted uploads to",
             |policies, prefix| chosen(policies, prefix, |own| own.requires_encryption).unwrap_or_default(),
             |row, is_required| row.settings.requires_encryption = Some(is_required),
+        );
+        self.strengthen(
+            (backup, other),
+            "versioning of",
+            |policies, prefix| policies.version_settings(prefix).state(),
+            |row, state| row.settings.versions.versioning = Some(state),
+        );
+        self.strengthen(
+            (backup, other),
+            "longer listing of the versions of",
+            |policies, prefix| policies.version_settings(prefix).keep_versions.unwrap_or(NEVER),
+            |row, span| row.settings.versions.keep_versions = Some(span),
+        );
+        self.strengthen(
+            (backup, other),
+            "locks on",
+            |policies, prefix| policies.version_settings(prefix).default_lock(),
+            |row, lock| (row.settings.versions.lock_mode, row.settings.versions.lock_for) = lock.unzip(),
         );
         self.strengthen(
             (backup, other),

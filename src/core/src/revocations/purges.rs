@@ -27,7 +27,7 @@ fn version_of(id: &FileId, row: &FileRow) -> Version {
 
 impl Versions {
     pub(super) fn add(&mut self, id: &FileId, row: &FileRow) {
-        if id.stage() == Stage::Upload {
+        if id.stage() == Stage::Upload || row.is_marker() {
             return;
         }
         let (identity, content) = version_of(id, row);

@@ -242,6 +242,18 @@ impl ClusterRow {
                 .any(|(before, after)| *before < seen && seen < *after)
     }
 
+    /// Like [`History::after`], but also with a pause up to `now` that the leader has yet to record.
+    pub fn after_supervised(&self, start: Timestamp, span: Millis, now: Timestamp) -> Option<Timestamp> {
+        let history = self.history.as_ref()?;
+        let pause = now.since(self.supervised_at);
+        if pause <= MAX_PAUSE {
+            return Some(history.after(start, span));
+        }
+        let mut history = history.clone();
+        history.add_pause(now, pause);
+        Some(history.after(start, span))
+    }
+
     /// Returns true if the cluster was supervised without a long pause from before `since` until `now`.
     pub fn is_supervised_since_before(&self, since: Timestamp, now: Timestamp) -> bool {
         !self.was_restored

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AppliedPolicies, ChunkRow, Metadata};
+use super::{AppliedPolicies, ChunkRow, Edition, Metadata};
 use crate::id::{ChunkId, ContentHash, FileId, NodeId, is_hash};
 use crate::units::{ByteSize, Timestamp};
 
@@ -78,6 +78,9 @@ pub struct Provenance {
     /// Of the version that a move leaves, and of the record of a folder's rename under its old name: the new one.
     #[serde(default, rename = "moved_to@17")]
     pub moved_to: Option<FileId>,
+    /// See [`FileRow::edition`].
+    #[serde(default, rename = "edition@17")]
+    pub edition: Option<Box<Edition>>,
 }
 
 /// The id that a file had before a move.
@@ -277,6 +280,25 @@ impl FileRow {
             || moved_from
                 .as_ref()
                 .is_some_and(|from| Some(from.at) == id.deleted_at())
+    }
+
+    /// Returns a version without content, which only records something that happened now.
+    pub(crate) fn record(now: Timestamp, provenance: Provenance) -> Self {
+        Self {
+            name: String::new(),
+            size: ByteSize::ZERO,
+            hash: ContentHash::from(""),
+            owner: None,
+            created_at: now,
+            chunks: Arc::new([]),
+            attributes: None,
+            policies: AppliedPolicies::default(),
+            provenance: Provenance {
+                fate: Fate::Purged,
+                ..provenance
+            },
+            metadata: None,
+        }
     }
 
     /// Returns what is left of a version that is purged.

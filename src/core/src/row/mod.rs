@@ -15,11 +15,13 @@ mod connectivity;
 mod contact;
 mod disk;
 mod drain;
+mod edition;
 mod file;
 mod history;
 mod keys;
 mod knowledge;
 mod link;
+mod lock;
 mod metadata;
 mod monitoring;
 mod named;
@@ -39,6 +41,7 @@ mod terms;
 mod token;
 mod usage;
 mod user;
+mod versioning;
 
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +57,7 @@ pub use connectivity::Connectivity;
 pub use contact::Contact;
 pub use disk::{DiskEvidence, DiskState};
 pub use drain::{AfterDrain, Drain};
+pub use edition::{Edition, Stamp, Standing, VersionId};
 pub use file::{
     Attributes, Fate, FileChunk, FileKind, FileRow, MovedFrom, Provenance, SEAL_PREFIX, cluster_key_of,
     content_size, has_own_key, is_encrypted, key_folder_of,
@@ -62,6 +66,7 @@ pub use history::{Gap, History, Timeline};
 pub use keys::{FolderKey, FolderKeys, HandOver, KeyNote, KeyRecord, KeyRow, Wrap, WrapKind, WrappedSecret};
 pub use knowledge::{KeptBackup, Knowledge};
 pub use link::{DropRoom, Link, LinkOperation, LinkRow};
+pub use lock::{Authority, Lock, LockMode, LockTerm};
 pub use metadata::Metadata;
 pub use monitoring::{
     Incident, Ledger, Mirror, MonitoringRecord, MonitoringRow, News, Phase, Receiver, ReceiverKind,
@@ -82,6 +87,7 @@ pub use terms::{Allowance, Terms, Traffic};
 pub use token::{TokenDraft, TokenKind, TokenRow};
 pub use usage::{Usage, users, uses};
 pub use user::{Ownership, Purpose, User, UserRow};
+pub use versioning::{VersionChange, VersionSettings, Versioning};
 
 use crate::id::{ChunkId, FileId, NodeId, RequestId};
 use crate::units::Timestamp;

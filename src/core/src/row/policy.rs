@@ -6,7 +6,7 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::{FileKind, FileRow, has_own_key};
+use super::{FileKind, FileRow, VersionSettings, has_own_key};
 use crate::id::form::{common_start, composed};
 use crate::id::{FileId, RequestId};
 use crate::rejection::Rejection;
@@ -40,6 +40,9 @@ pub struct PolicySettings {
     /// Room for versions, besides what the current files leave of the quota. By default it equals the quota.
     #[serde(default, rename = "history_budget@17")]
     pub history_budget: Option<ByteSize>,
+    /// Versioning and locks.
+    #[serde(default, rename = "versions@17")]
+    pub versions: VersionSettings,
 }
 
 /// The files that everybody may read, from the fewest to the most.

@@ -1,13 +1,11 @@
 //! Records the rename of a folder, which has no row that must exist.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use crate::command::draft::Draft;
-use crate::id::{ContentHash, FileId, RequestId};
-use crate::row::{AppliedPolicies, Fate, FileRow, MovedFrom, Provenance};
-use crate::units::{ByteSize, Timestamp};
+use crate::id::{FileId, RequestId};
+use crate::row::{FileRow, MovedFrom, Provenance};
+use crate::units::Timestamp;
 
 /// The prefixes of a folder before and after a rename. Both end with a slash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,21 +33,7 @@ impl FolderRename {
         // The same proposal may end a version of the folder's entry.
         let unique = RequestId::from_bytes(proposal.as_bytes().map(|byte| !byte));
         for (folder, provenance) in [(&self.new, arrival), (&self.old, departure)] {
-            let record = FileRow {
-                name: String::new(),
-                size: ByteSize::ZERO,
-                hash: ContentHash::from(""),
-                owner: None,
-                created_at: now,
-                chunks: Arc::new([]),
-                attributes: None,
-                policies: AppliedPolicies::default(),
-                provenance: Provenance {
-                    fate: Fate::Purged,
-                    ..provenance
-                },
-                metadata: None,
-            };
+            let record = FileRow::record(now, provenance);
             draft.put_file(&folder.deleted(now, unique), record);
         }
     }

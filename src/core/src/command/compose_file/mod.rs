@@ -14,8 +14,9 @@ mod vouchers;
 use serde::{Deserialize, Serialize};
 
 use super::draft::{Draft, is_kept};
+use super::editions::{Editions, hand_over};
 use super::register_file::check_replaced;
-use super::{Author, BeginUpload};
+use super::{Author, BeginUpload, NewVersion};
 use crate::context::Context;
 use crate::effects::Effects;
 use crate::gate::versions::has_same_sizes;
@@ -72,6 +73,9 @@ pub struct ComposeFile {
     /// A current file whose content the sources have under another key. It is moved to the target, but supplies nothing.
     #[serde(default, rename = "origin@17")]
     pub origin: Option<Box<Source>>,
+    /// The result is a version of its own, perhaps with a lock.
+    #[serde(default, rename = "new_version@17")]
+    pub new_version: Option<Box<NewVersion>>,
 }
 
 /// A source of a composition.
@@ -163,6 +167,7 @@ impl ComposeFile {
             begins_rename: None,
             deferred: None,
             origin: None,
+            new_version: None,
         }
     }
 
@@ -266,11 +271,15 @@ impl ComposeFile {
             .sources
             .iter()
             .all(|source| source.file.stage() == Stage::Deleted);
+        let mut version = None;
         if target.is_current() {
+            let editions = Editions::of(target, &view.policies, context);
+            let request = self.new_version.as_deref();
+            let same_version = same.filter(|same| !editions.renews(same, &row, request));
             let is_update = outcome == FileOutcome::Updated
                 && context.records_attributes()
                 && same.is_some_and(|same| same.attributes_id() != row.attributes_id());
-            let continued = if is_update { None } else { same };
+            let continued = same_version.filter(|_| !is_update);
             self.date(
                 &mut row,
                 Predecessors {
@@ -283,16 +292,24 @@ impl ComposeFile {
             row.provenance.moved_from = self
                 .recorded_move(context)
                 .or_else(|| continued?.provenance.moved_from.clone());
+            match same_version {
+                Some(same) => row.provenance.edition.clone_from(&same.provenance.edition),
+                None => editions.begin(id, &mut row, known, request)?,
+            }
             if let Some(old) = known
                 && continued.is_none()
                 && is_kept(target, old, self.keep_for, (view, context))
             {
-                let mut version = old.clone();
-                if is_update {
-                    version.provenance.fate = Fate::Updated;
+                let mut ended = old.clone();
+                if same.is_some() {
+                    ended.provenance.fate = Fate::Updated;
                 }
-                draft.keep_version(id, target, &version);
+                if same_version.is_some() && (old.edition().is_some() || editions.lists(old)) {
+                    hand_over(&mut ended, &mut row);
+                }
+                draft.keep_version(id, target, &ended);
             }
+            version = editions.shown_id(&row);
         } else {
             row.created_at = context.now;
             row.provenance.replaces = rows.iter().find_map(|row| row.provenance.replaces.clone());
@@ -307,7 +324,7 @@ impl ComposeFile {
         if let Some(rename) = &self.begins_rename {
             rename.record(id, &mut draft, context.now);
         }
-        let effects = draft.finish(Response::FilePromoted { outcome })?;
+        let effects = draft.finish(Response::FilePromoted { outcome, version })?;
         // Last, because clients answer this refusal with a transfer, which every other one makes pointless.
         self.check_keys(&rows, view)?;
         Ok(effects)

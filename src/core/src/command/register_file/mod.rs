@@ -14,6 +14,7 @@ pub use upload::BeginUpload;
 
 use super::copies::{COUNTED_STATES, NewTask, delete_copies, strength_in};
 use super::draft::{self, Draft};
+use super::editions::Editions;
 use super::{Author, budgets, release};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
@@ -177,6 +178,7 @@ impl RegisterFile {
         }
         if context.records_history() && same.is_none() {
             file.provenance.named_since = known.map(FileRow::named_since);
+            Editions::of(&self.file, &view.policies, context).begin(id, &mut file, known, None)?;
         }
         if context.requires_proof() {
             release::begin_after_upload(

@@ -6,6 +6,8 @@ mod problems;
 mod replicas;
 mod watched;
 
+use crate::units::Millis;
+
 pub use problems::describe_links;
 pub(super) use watched::utc;
 
@@ -13,6 +15,15 @@ pub(super) use watched::utc;
 fn counted(count: u64, noun: &str) -> String {
     let ending = if count == 1 { "" } else { "s" };
     format!("{count} {noun}{ending}")
+}
+
+/// Returns a duration in its largest unit, rounded up, such as "3 days".
+pub(crate) fn span(length: Millis) -> String {
+    let seconds = length.get().div_ceil(1_000);
+    let units = [(86_400, "day"), (3_600, "hour"), (60, "minute")];
+    let unit = units.into_iter().find(|(size, _)| seconds >= 2 * size);
+    let (size, name) = unit.unwrap_or((1, "second"));
+    counted(seconds.div_ceil(size), name)
 }
 
 /// Joins the first names, and counts the others.
