@@ -2945,7 +2945,7 @@ pub struct DeletedFile {
     #[serde(default)]
     #[schema(required)]
     pub deleted_at: i64,
-    /// Earliest time at which it expires, in Unix seconds.
+    /// Earliest time at which it expires, in Unix seconds; 0 for never.
     #[prost(int64, tag = "4")]
     #[serde(default)]
     #[schema(required)]

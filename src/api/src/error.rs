@@ -203,6 +203,16 @@ const fn rejected(rejection: &Rejection) -> ErrorStatus {
         Rejection::CannotCompose { .. } | Rejection::DuplicateChunk { .. } => {
             failure(Code::InvalidArgument, StatusCode::BAD_REQUEST, "invalid request")
         }
+        Rejection::LockInPast { .. } => {
+            failure(Code::InvalidArgument, StatusCode::BAD_REQUEST, "invalid request")
+        }
+        Rejection::Locked { .. } => failure(Code::PermissionDenied, StatusCode::FORBIDDEN, "locked"),
+        Rejection::NotLockable { .. } => {
+            failure(Code::FailedPrecondition, StatusCode::CONFLICT, "not lockable")
+        }
+        Rejection::VersionsChanged { .. } => {
+            retryable(Code::Unavailable, StatusCode::SERVICE_UNAVAILABLE, "unavailable")
+        }
         Rejection::NoRoom { .. } => NO_ROOM,
         Rejection::PlacementStale { .. } => retryable(
             Code::Unavailable,

@@ -49,6 +49,8 @@ static OPERATIONS: &[Operation] = &[
     operation("ListDeletedFiles", Read),
     operation("ListFolder", Read),
     operation("GetFileVersion", Read),
+    operation("ListVersions", Read),
+    operation("GetVersioning", Read),
     operation("ListPolicies", Read),
     operation("ListMassChanges", Read),
     operation("ListMirrors", Read),
@@ -93,6 +95,8 @@ static OPERATIONS: &[Operation] = &[
     operation("ChangeFiles", RegisterFiles),
     operation("DeleteFile", DeleteFiles),
     operation("RestoreFile", DeleteFiles),
+    operation("WithdrawVersions", DeleteFiles),
+    operation("ChangeLock", DeleteFiles),
     operation("AnnounceMirror", DeleteFiles),
     operation("ForgetMirror", DeleteFiles),
 

@@ -128,6 +128,7 @@ fields!(page: ListPage<FileSummary> => { items, next_page_token } for wire::List
 fields!(details: FileDetails => {
     chunks, last_accessed,
     written_at: details.file.written_at(),
+    object_version: details.file.edition().map(|_| &details.file),
     content_type: details.file.metadata.as_ref().map(|metadata| metadata.content_type.clone()),
     metadata: details.file.metadata.unwrap_or_default().values,
     file_id: details.id,
@@ -152,6 +153,7 @@ fields!(item: FileSummary => {
     created_at_millis: item.file.created_at.as_millis(),
     is_restored: item.file.provenance.is_restored,
     written_at: item.file.written_at(),
+    object_version: item.file.edition().map(|_| &item.file),
     digests: item.file.metadata.as_ref().and_then(|metadata| metadata.values.get("digests").cloned()),
     content_type: item.file.metadata.map(|metadata| metadata.content_type),
     file_id: item.id,
@@ -295,6 +297,7 @@ mod tests {
             written_at: 3,
             content_type: String::new(),
             metadata: [].into(),
+            object_version: None,
         };
         assert_eq!(response.file_info, Some(expected));
     }

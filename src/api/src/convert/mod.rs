@@ -53,11 +53,13 @@ mod tasks;
 mod tickets;
 mod uploads;
 mod values;
+mod versions;
 mod watch;
 mod why;
 mod windows;
 
 pub(crate) use uploads::refusal;
+pub(crate) use versions::effective_settings;
 
 pub(crate) use cluster::cluster_status;
 pub(crate) use policies::{check_expiry_has_prefix, policy_removal};

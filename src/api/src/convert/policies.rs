@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zephyrfs_core::row::Publicity;
+use zephyrfs_core::row::{Publicity, VersionSettings};
 use zephyrfs_core::units::Millis;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::duration;
@@ -70,7 +70,7 @@ fn warning(effect: &PolicyEffect) -> String {
         .collect()
 }
 
-fn to_text(span: Millis) -> String {
+pub(super) fn to_text(span: Millis) -> String {
     duration::to_text(Duration::from_millis(span.get()))
 }
 
@@ -96,6 +96,7 @@ fields!(policy: PolicyDetails => {
     used_bytes: policy.usage.1,
     history_bytes: policy.history,
     history_budget: policy.settings.history_budget,
+    versions: Some(policy.settings.versions).filter(|own| *own != VersionSettings::default()),
 } for wire::FilePolicy);
 
 fields!(list: PolicyList => {
@@ -107,6 +108,13 @@ fields!(list: PolicyList => {
 /// Returns the change that removes a policy.
 pub(crate) const fn policy_removal(prefix: String, dry_run: bool) -> wire::SetPolicyRequest {
     wire::SetPolicyRequest {
+        versions: Some(wire::VersionSettings {
+            versioning: Some(String::new()),
+            keep_versions: Some(String::new()),
+            lock_for: Some(String::new()),
+            lock_mode: Some(String::new()),
+            max_lock: Some(String::new()),
+        }),
         prefix,
         copies: Some(0),
         data_shards: Some(0),
@@ -126,6 +134,10 @@ pub(crate) fn check_expiry_has_prefix(change: &wire::SetPolicyRequest) -> Result
     let sets_expiry = change.expire_after.as_ref().is_some_and(|age| !age.is_empty());
     if sets_expiry && change.prefix.is_empty() {
         let problem = "is required with expire_after; send \"/\" to let all files expire";
+        return Err(InvalidField::new("prefix", problem).into());
+    }
+    if change.versions.is_some() && change.prefix.is_empty() {
+        let problem = "is required with versions; send \"/\" for all files";
         return Err(InvalidField::new("prefix", problem).into());
     }
     Ok(())

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use zephyrfs_core::UploadTargets;
 use zephyrfs_core::row::Publicity;
 use zephyrfs_core::row::{Attributes, Fate, FileKind};
-use zephyrfs_core::{FileOutcome, UploadTargets};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_service::{
-    At, BegunUpload, FileResults, ListPage, PurgedVersions, ServiceError, StagedFile, UploadLimits,
+    At, BegunUpload, FileResults, ListPage, Promoted, PurgedVersions, ServiceError, StagedFile, UploadLimits,
 };
 
 use crate::convert::Convert;
@@ -93,11 +93,16 @@ impl Convert<FileResults<BegunUpload>> for wire::BeginUploadsResponse {
     }
 }
 
-impl Convert<FileResults<FileOutcome>> for wire::CommitUploadsResponse {
-    fn convert(FileResults { results }: FileResults<FileOutcome>) -> Self {
+impl Convert<FileResults<Promoted>> for wire::CommitUploadsResponse {
+    fn convert(FileResults { results }: FileResults<Promoted>) -> Self {
         let results = results.into_iter().map(|result| wire::CommittedUpload {
             refusal: result.as_ref().err().and_then(refusal),
-            outcome: result.map_or("", |outcome| outcome.value.as_str()).to_owned(),
+            version_id: result
+                .as_ref()
+                .ok()
+                .and_then(|done| done.value.version)
+                .map(|id| id.to_string()),
+            outcome: result.map_or("", |done| done.value.outcome.as_str()).to_owned(),
         });
         Self {
             results: results.collect(),
@@ -117,10 +122,13 @@ fields!(limits: UploadLimits => {
 
 fields!(_done: () => { success: true, message: "upload aborted" } for wire::AbortUploadResponse);
 
-fields!(outcome: FileOutcome => {
+fields!(done: Promoted => {
     success: true,
-    outcome: outcome.as_str(),
-} for wire::RestoreFileResponse { message: "file restored" }, wire::ComposeFileResponse { message: "file composed" });
+    outcome: done.outcome.as_str(),
+} for wire::RestoreFileResponse { message: "file restored" }, wire::ComposeFileResponse {
+    message: "file composed",
+    version_id: done.version.map(|id| id.to_string()),
+});
 
 fields!(staged: StagedFile => {
     expires_at,
@@ -136,6 +144,7 @@ fields!(staged: StagedFile => {
 
 fields!(purged: PurgedVersions => {
     versions, bytes, has_current, next_page_token,
+    locked_versions: Some(purged.locked.cast_signed()).filter(|count| *count > 0),
     other_names: Vec::from_iter(purged.other_names),
     success: true,
     message: "versions purged",

@@ -166,6 +166,7 @@ fn described_routes() -> (Router<RestState>, OpenApi) {
         .merge(transfers::routes())
         .merge(batches::routes())
         .merge(super::routes::in_place::routes())
+        .merge(super::routes::versions::routes())
         .merge(keys::routes())
         .merge(public::routes())
         .merge(folders::routes())

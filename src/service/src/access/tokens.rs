@@ -219,7 +219,7 @@ impl Access {
             readable,
             writable,
             named_files,
-            is_operator: !scope.prefixes_with(Permission::Operate).is_empty(),
+            is_operator: scope.is_operator(),
             keep_deleted_seconds: self.base.settings().retention().get() / 1_000,
             user: scope.ownership().map(|ownership| CallerUser {
                 name: ownership.user.name.clone(),

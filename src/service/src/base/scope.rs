@@ -163,6 +163,11 @@ impl Scope {
         }
     }
 
+    /// Returns true if the caller may do all that operators may, whatever its operation is.
+    pub(crate) fn is_operator(&self) -> bool {
+        !self.prefixes_with(Permission::Operate).is_empty()
+    }
+
     /// Returns true if the file with this public id may appear in a response.
     pub(crate) fn shows(&self, file: &str) -> bool {
         self.reach().includes(file) || !self.is_enforced()

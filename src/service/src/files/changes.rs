@@ -6,8 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
+use zephyrfs_core::command::{DeleteFile, DeleteFileIf, MarkDeleted};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::FileId;
+use zephyrfs_core::row::{VersionId, Versioning};
 use zephyrfs_core::{Command, ReadSet, Response, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::{ChangeFilesRequest, FileAction, FileChange};
@@ -30,6 +32,8 @@ use crate::base::{
 pub struct ChangeResult {
     /// `deleted`, or the name of a [`FileOutcome`](zephyrfs_core::FileOutcome).
     pub outcome: Result<At<&'static str>, ServiceError>,
+    /// The version or the marker that the change has made, if the folder has versioning.
+    pub version: Option<VersionId>,
     /// In a dry run, the quota of the file.
     pub quota: Option<wire::FileQuota>,
     /// In the dry run of a move, the quota of its source.
@@ -98,6 +102,7 @@ impl Batch {
         let result = ChangeResult {
             quota: quota(&change.file_id),
             source_quota: quota(&change.source_id).filter(|_| is_move),
+            version: response.as_ref().ok().and_then(|done| version_of(&done.value)),
             outcome: response.and_then(outcome_of),
         };
         self.results.push((*position, result));
@@ -117,11 +122,38 @@ const fn is_passing(error: &ServiceError) -> bool {
 
 fn outcome_of(At { index, value }: At<Response>) -> Result<At<&'static str>, ServiceError> {
     let value = match value {
-        Response::FileDeleted => "deleted",
-        Response::FilePromoted { outcome } => outcome.as_str(),
+        Response::FileDeleted | Response::FileMarked { .. } => "deleted",
+        Response::FilePromoted { outcome, .. } => outcome.as_str(),
         _ => return Err(unexpected_response("change_files")),
     };
     Ok(At { index, value })
+}
+
+const fn version_of(response: &Response) -> Option<VersionId> {
+    match response {
+        Response::FileMarked { version } => Some(*version),
+        Response::FilePromoted { version, .. } => *version,
+        _ => None,
+    }
+}
+
+/// Lets a deletion name its marker, and mark a file that does not exist.
+fn with_marker(command: Command, known: &View) -> Command {
+    let is_versioned = |deletion: &DeleteFile| {
+        known.policies.version_settings(deletion.file.as_str()).state() != Versioning::Off
+    };
+    let (deletion, hash) = match command {
+        Command::DeleteFile(deletion) if is_versioned(&deletion) => (deletion, None),
+        Command::DeleteFileIf(DeleteFileIf { deletion, hash }) if is_versioned(&deletion) => {
+            (deletion, Some(hash))
+        }
+        other => return other,
+    };
+    Command::MarkDeleted(MarkDeleted {
+        may_be_missing: !known.files.contains_key(&deletion.file),
+        deletion,
+        hash,
+    })
 }
 
 /// A move to its own look-alike corrects the spelling of a name, and a file may move into a new folder that takes its name.
@@ -142,6 +174,7 @@ fn check_fields(change: &FileChange) -> Result<(), ServiceError> {
         ("version", !change.version.is_empty(), [Copy, Restore]),
         ("allow_weaker_policy", change.allow_weaker_policy, [Copy, Move]),
         ("folder", change.folder.is_some(), [Move, Delete]),
+        ("always_mark", change.always_mark, [Delete, Delete]),
     ];
     for (field, is_given, actions) in fields {
         if is_given && !actions.contains(&change.action) {
@@ -151,13 +184,16 @@ fn check_fields(change: &FileChange) -> Result<(), ServiceError> {
     Ok(())
 }
 
-/// The route admits all who may write files, but not each of them may delete and restore.
-fn require_deleter(file_id: &str, context: &RequestContext) -> Result<(), ServiceError> {
+/// The route admits all who may write files, but not each of them may delete, restore and lock.
+pub(super) fn require_deleter(
+    action: &str,
+    file_id: &str,
+    context: &RequestContext,
+) -> Result<(), ServiceError> {
     match context.scope.identity() {
-        Some(identity) if identity.reach(Permission::DeleteFiles).is_none() => context.scope.forbid(format!(
-            "{} may not delete or restore file {file_id:?}",
-            identity.name
-        )),
+        Some(identity) if identity.reach(Permission::DeleteFiles).is_none() => context
+            .scope
+            .forbid(format!("{} may not {action} file {file_id:?}", identity.name)),
         _ => Ok(()),
     }
 }
@@ -352,14 +388,19 @@ impl Files {
             replaces,
             allow_weaker_policy,
             folder,
+            always_mark,
         } = change;
         match action {
             FileAction::Delete => {
-                require_deleter(&file_id, context)?;
-                self.prepare_deletion(file_id, replaces, folder, context).await
+                require_deleter("delete or restore", &file_id, context)?;
+                let mut prepared = self.prepare_deletion(file_id, replaces, folder, context).await?;
+                if always_mark {
+                    prepared.command = with_marker(prepared.command, known);
+                }
+                Ok(prepared)
             }
             FileAction::Restore => {
-                require_deleter(&file_id, context)?;
+                require_deleter("delete or restore", &file_id, context)?;
                 let request = wire::RestoreFileRequest {
                     file_id,
                     version,

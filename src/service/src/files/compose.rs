@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
-use zephyrfs_core::command::{ComposeFile, FolderRename, Source};
+use zephyrfs_core::command::{ComposeFile, FolderRename, NewVersion, Source};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ContentHash, FileId, Stage};
-use zephyrfs_core::row::{Fingerprint, Metadata, is_encrypted};
+use zephyrfs_core::row::{Fingerprint, Metadata, VersionId, is_encrypted};
 use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{Command, FileOutcome, ReadSet, Response, View, protection};
 use zephyrfs_proto::coordinator as wire;
@@ -20,6 +20,15 @@ const MAX_PART_NAME: usize = 100;
 /// Sources whose rows are read at the same time. Each can be large.
 const SOURCES_AT_ONCE: usize = 4;
 
+/// The result of a commit, a composition or a restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Promoted {
+    /// Difference from the previous file.
+    pub outcome: FileOutcome,
+    /// Id of the version, if the folder has versioning.
+    pub version: Option<VersionId>,
+}
+
 impl Files {
     /// Makes a file, or a part of one, of stored content.
     ///
@@ -29,7 +38,7 @@ impl Files {
         &self,
         request: wire::ComposeFileRequest,
         context: RequestContext,
-    ) -> Result<At<FileOutcome>, ServiceError> {
+    ) -> Result<At<Promoted>, ServiceError> {
         self.compose_with_origin(request, None, context).await
     }
 
@@ -43,7 +52,7 @@ impl Files {
         request: wire::ComposeFileRequest,
         origin: Option<wire::FileSource>,
         context: RequestContext,
-    ) -> Result<At<FileOutcome>, ServiceError> {
+    ) -> Result<At<Promoted>, ServiceError> {
         let is_dry_run = request.dry_run;
         let change = self.prepare_composition(request, origin, None, &context).await?;
         let _turn = self.turns.take(0, &context).await?;
@@ -72,7 +81,9 @@ impl Files {
         let renamed_folder = request.renames_folder.take();
         let rules = request.rules.take();
         let deferred = request.deferred.take();
+        let new_version = request.new_version.take();
         let mut command = self.composition(request)?;
+        command.new_version = self.new_version(new_version, &command.target, context)?;
         command.origin = origin
             .map(|origin| self.origin_of_move(origin))
             .transpose()?
@@ -231,6 +242,7 @@ impl Files {
             deferred: _,
             allow_weaker_policy: _,
             renames_folder: _,
+            new_version: _,
         } = request;
         let limits = &self.base.limits;
         let file: FileId = id(&limits.for_files(), "file_id", file_id)?;
@@ -345,11 +357,11 @@ fn rename_of(old: &str, command: &ComposeFile) -> Option<FolderRename> {
     })
 }
 
-pub(super) fn outcome_of(At { index, value }: At<Response>) -> Result<At<FileOutcome>, ServiceError> {
+pub(super) fn outcome_of(At { index, value }: At<Response>) -> Result<At<Promoted>, ServiceError> {
     match value {
-        Response::FilePromoted { outcome } => Ok(At {
+        Response::FilePromoted { outcome, version } => Ok(At {
             index,
-            value: outcome,
+            value: Promoted { outcome, version },
         }),
         _ => Err(unexpected_response("compose_file")),
     }
@@ -366,6 +378,17 @@ pub(super) fn with_metadata(digest: Fingerprinter, metadata: Option<&Metadata>) 
                 })
         },
     )
+}
+
+/// Without a lock, the fingerprint stays that of earlier releases.
+pub(super) fn with_lock(mut digest: Fingerprinter, version: Option<&NewVersion>) -> Fingerprinter {
+    if let Some((mode, until)) = version.and_then(|version| version.retention) {
+        digest = digest.text(mode.as_str()).number(until.as_millis());
+    }
+    if version.is_some_and(|version| version.is_held) {
+        digest = digest.text("held");
+    }
+    digest
 }
 
 fn fingerprint_of(command: &ComposeFile) -> Fingerprint {
@@ -385,6 +408,7 @@ fn fingerprint_of(command: &ComposeFile) -> Fingerprint {
         .list(command.metadata.as_slice(), |digest, metadata| {
             with_metadata(digest, metadata.as_deref())
         });
+    let digest = with_lock(digest, command.new_version.as_deref());
     // Without an origin, the fingerprint stays that of earlier releases.
     match command.origin.as_deref() {
         Some(origin) => source(digest, origin).finish(),

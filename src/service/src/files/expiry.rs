@@ -1,12 +1,12 @@
 //! Searches for uploads, files and deleted versions that have expired.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use zephyrfs_core::command::{ApplyPolicies, DiscardFiles, Lifetimes};
 use zephyrfs_core::engine::Freshness;
-use zephyrfs_core::id::Stage;
+use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{Policies, PolicyRow, PolicySettings, Reprieve};
+use zephyrfs_core::row::{Policies, PolicyRow, PolicySettings, Reprieve, VersionSettings, Versioning};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_core::{Command, Response, View};
 
@@ -33,8 +33,35 @@ pub(crate) struct ExpirySchedule {
     lifetimes: Option<Lifetimes>,
     retention: Millis,
     policies: Vec<(String, PolicySettings, [Option<Reprieve>; 2])>,
-    /// With these, nothing in each of [`Stage::ALL`] expires before this time.
-    next: [Timestamp; 3],
+    /// With these, nothing in an area expires before this time.
+    next: BTreeMap<(Stage, String), Timestamp>,
+}
+
+/// Rows that are searched together.
+struct Area {
+    stage: Stage,
+    prefix: String,
+    /// Longer prefixes that are areas of their own.
+    skipped: Vec<String>,
+    /// Nothing that is written there from now on expires sooner.
+    shortest: Millis,
+}
+
+impl Area {
+    const fn whole(stage: Stage, prefix: String, shortest: Millis) -> Self {
+        Self {
+            stage,
+            prefix,
+            skipped: Vec::new(),
+            shortest,
+        }
+    }
+
+    fn skipped_around(&self, id: &FileId) -> Option<&String> {
+        self.skipped
+            .iter()
+            .find(|prefix| id.parts().0.starts_with(prefix.as_str()))
+    }
 }
 
 impl Files {
@@ -81,36 +108,27 @@ impl Files {
                 ..ExpirySchedule::default()
             };
         }
-        for (stage, next) in Stage::ALL.into_iter().zip(&mut schedule.next) {
+        for area in areas(&rules, lifetimes) {
+            let next = schedule
+                .next
+                .entry((area.stage, area.prefix.clone()))
+                .or_default();
             if now < *next {
                 continue;
             }
-            let (retention, prefixes) = (
-                Retention::new(&rules, lifetimes),
-                rules.policies.0.keys().map(String::as_str),
-            );
-            // What is written from now on. Versions without a lifetime are not kept in the first place.
-            let spans = prefixes
-                .chain([""])
-                .map(|prefix| {
-                    let shortest = retention.shortest_lifetime(stage, prefix);
-                    retention
-                        .lifetime(stage, prefix)
-                        .min(shortest.max(MIN_REGISTERED_SPAN))
-                })
-                .filter(|span| span.get() > 0);
-            let mut earliest = now.plus(spans.fold(lifetimes.upload, Millis::min));
-            let mut kept = 0;
-            for prefix in searched_prefixes(stage, &rules.policies) {
-                let search = self
-                    .discard_below((stage, &prefix), &mut rules, lifetimes)
-                    .await?;
-                earliest = search.earliest_end.map_or(earliest, |end| end.min(earliest));
-                kept += search.kept;
-            }
+            let search = self.discard_below(&area, &mut rules, lifetimes).await?;
+            let latest = now.plus(area.shortest);
             // In a month of history, some version expires at any moment. A millisecond for each keeps the searches rare.
-            let pause = Millis::new(if stage == Stage::Deleted { kept } else { 0 });
-            *next = earliest.max(now.plus(pause));
+            let pause = Millis::new(if area.stage == Stage::Deleted {
+                search.kept
+            } else {
+                0
+            });
+            *next = search
+                .earliest_end
+                .unwrap_or(latest)
+                .min(latest)
+                .max(now.plus(pause));
         }
         Ok(())
     }
@@ -119,9 +137,9 @@ impl Files {
     pub(super) async fn discard_versions_of(&self, prefix: &str) -> Result<(), ServiceError> {
         let mut rules = self.rules(Freshness::default(), None).await?.value;
         for start in rules.policies.searched_starts(prefix) {
-            let below = (Stage::Deleted, start.as_str());
+            let area = Area::whole(Stage::Deleted, start, Millis::new(0));
             while self
-                .discard_below(below, &mut rules, self.lifetimes())
+                .discard_below(&area, &mut rules, self.lifetimes())
                 .await?
                 .discarded
                 > 0
@@ -132,22 +150,37 @@ impl Files {
 
     async fn discard_below(
         &self,
-        below: (Stage, &str),
+        area: &Area,
         rules: &mut View,
         lifetimes: Lifetimes,
     ) -> Result<Search, ServiceError> {
         let mut search = Search::default();
-        let mut scan = self.base.scan_files(below, local(), None);
+        let mut scan = self.base.scan_files((area.stage, &area.prefix), local(), None);
+        let mut last_listed = None;
         while let Some(mut page) = scan.next_page().await? {
+            if let Some((last, _)) = page.last()
+                && let Some(prefix) = area.skipped_around(last)
+            {
+                let end = FileId::from(format!("{}{prefix}{}", area.stage.mark(), char::MAX));
+                scan = scan.after(end.max(last.clone()));
+            }
+            page.retain(|(id, _)| area.skipped_around(id).is_none());
             rules.cluster = self.base.cluster_state.get();
             adopt_retention(rules);
             let (retention, now) = (Retention::new(rules, lifetimes), self.base.now());
-            search.earliest_end = Timestamp::earlier(
-                search.earliest_end,
-                page.iter().filter_map(|(id, row)| retention.end(id, row)).min(),
-            );
             let found = page.len();
-            page.retain(|(id, row)| retention.has_expired(id, row, now));
+            page.retain(|(id, row)| {
+                // Clients bring a file back by removing its marker, so that outlasts the versions below it.
+                if row.is_marker() && last_listed == Some(id.public()) {
+                    return false;
+                }
+                search.earliest_end = Timestamp::earlier(search.earliest_end, retention.due_at(id, row));
+                let is_due = retention.is_due(id, row, now);
+                if row.is_listed() && !is_due {
+                    last_listed = Some(id.public());
+                }
+                is_due
+            });
             search.kept += (found - page.len()) as u64;
             for files in batches(page) {
                 let command = Command::DiscardFiles(DiscardFiles {
@@ -157,7 +190,7 @@ impl Files {
                 let Response::FilesDiscarded { files } = self.base.propose_internal(command).await? else {
                     return Err(unexpected_response("discard_files"));
                 };
-                tracing::info!(files, stage = ?below.0, "Expired files discarded");
+                tracing::info!(files, stage = ?area.stage, "Expired files discarded");
                 search.discarded += files;
             }
         }
@@ -165,16 +198,80 @@ impl Files {
     }
 }
 
-/// Returns the prefixes below which anything in a stage can expire. None starts with another.
-fn searched_prefixes(stage: Stage, policies: &Policies) -> Vec<String> {
-    if stage != Stage::Current {
-        return vec![String::new()];
+/// Returns where anything can expire.
+fn areas(rules: &View, lifetimes: Lifetimes) -> Vec<Area> {
+    let policies = &rules.policies;
+    let retention = Retention::new(rules, lifetimes);
+    let prefixes = || policies.0.keys().map(String::as_str).chain([""]);
+    let shortest = |stage| {
+        let span = |prefix| {
+            let registered = retention.shortest_lifetime(stage, prefix);
+            retention
+                .lifetime(stage, prefix)
+                .min(registered.max(MIN_REGISTERED_SPAN))
+        };
+        // Versions without a lifetime are not kept in the first place.
+        let spans = prefixes().map(span).filter(|span| span.get() > 0);
+        spans.fold(lifetimes.upload, Millis::min)
+    };
+    // Listed and locked versions are kept even then.
+    let after_listing = |prefix: &str| {
+        let settings = policies.version_settings(prefix);
+        let lifetime = match retention.lifetime(Stage::Deleted, prefix) {
+            lifetime if lifetime.get() == 0 => lifetimes.deleted,
+            lifetime => lifetime,
+        };
+        let span = settings
+            .keep_versions
+            .map_or(lifetime, |listed| listed.min(lifetime));
+        span.max(MIN_REGISTERED_SPAN)
+    };
+
+    let expiring = outermost(policies, |_, settings| settings.expire_after.is_some());
+    let of_files = shortest(Stage::Current);
+    let mut areas: Vec<_> = expiring
+        .into_iter()
+        .map(|prefix| Area::whole(Stage::Current, prefix, of_files))
+        .collect();
+    areas.push(Area::whole(Stage::Upload, String::new(), shortest(Stage::Upload)));
+
+    // Such folders only grow, so they are left alone until something in them is due.
+    let lasting = outermost(policies, |prefix, _| {
+        let settings = policies.version_settings(prefix);
+        settings.state() != Versioning::Off && settings.keep_versions.is_none()
+    });
+    for start in &lasting {
+        let is_inside = |prefix: &&str| {
+            let starts = policies.searched_starts(prefix);
+            starts.iter().any(|own| own.starts_with(start.as_str()))
+        };
+        let spans = prefixes()
+            .filter(is_inside)
+            .chain([start.as_str()])
+            .map(after_listing);
+        let span = spans.min().unwrap_or(MIN_REGISTERED_SPAN);
+        areas.push(Area::whole(Stage::Deleted, start.clone(), span));
     }
-    let expiring = policies
+    if lasting.first().is_none_or(|start| !start.is_empty()) {
+        let has_versions = |prefix: &&str| policies.version_settings(prefix) != VersionSettings::default();
+        let spans = prefixes().filter(has_versions).map(after_listing);
+        areas.push(Area {
+            stage: Stage::Deleted,
+            prefix: String::new(),
+            skipped: lasting,
+            shortest: spans.fold(shortest(Stage::Deleted), Millis::min),
+        });
+    }
+    areas
+}
+
+/// Returns the starts of the ids that some policies can cover, in ascending order. None starts with another.
+fn outermost(policies: &Policies, is_chosen: impl Fn(&str, &PolicySettings) -> bool) -> Vec<String> {
+    let chosen = policies
         .0
         .iter()
-        .filter(|(_, row)| row.settings.expire_after.is_some());
-    let sorted: BTreeSet<_> = expiring
+        .filter(|(prefix, row)| *prefix != Policies::SHARED_BUDGET && is_chosen(prefix, &row.settings));
+    let sorted: BTreeSet<_> = chosen
         .flat_map(|(prefix, _)| policies.searched_starts(prefix))
         .collect();
     let mut prefixes = Vec::from_iter(sorted);

@@ -6,7 +6,6 @@ use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::row::{FileRow, cluster_key_of};
 use zephyrfs_proto::rest::{EncryptInPlaceRequest, EncryptableFile};
-use zephyrfs_tls::Permission;
 
 use super::Files;
 use super::request::FileListQuery;
@@ -20,7 +19,7 @@ const CURRENT: &str = "current";
 
 /// Checks that the caller may begin an upload that no quota limits.
 pub(super) fn check_operator(scope: &Scope) -> Result<(), ServiceError> {
-    if scope.prefixes_with(Permission::Operate).is_empty() {
+    if !scope.is_operator() {
         scope.forbid("only operators may encrypt content in place".to_owned())?;
     }
     Ok(())

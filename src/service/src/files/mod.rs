@@ -31,6 +31,7 @@ mod stages;
 mod turns;
 mod uploads;
 mod validate;
+mod versions;
 mod vouchers;
 
 use std::sync::Arc;
@@ -45,6 +46,7 @@ use batch::FileSlots;
 pub use batch::{FileResults, RegisteredFiles};
 pub use catalogue::{FileChunkDetails, FileDetails, FileSummary};
 pub use changes::ChangeResult;
+pub use compose::Promoted;
 pub use folders::{FolderEntry, FolderPage};
 pub use jobs::{PolicyChanges, Retention};
 pub use policies::{ChangedPolicy, PolicyDetails, PolicyEffect, PolicyList};
@@ -53,6 +55,7 @@ pub use registration::RegisteredFile;
 pub use request::{FileListQuery, FileRegistration, UploadFilter};
 pub use stages::StagedFile;
 pub use uploads::{BegunUpload, UploadLimits};
+pub use versions::ListedVersions;
 
 /// Files, uploads, deleted versions and policies.
 pub struct Files {

@@ -31,9 +31,10 @@ impl Audit {
         change: impl Future<Output = Result<At<Response>, ServiceError>>,
     ) -> Result<At<Response>, ServiceError> {
         let result_of = |done: &At<Response>| match done.value {
-            Response::FileDeleted => Some("deleted"),
+            Response::FileDeleted | Response::FileMarked { .. } => Some("deleted"),
             Response::FilePromoted {
                 outcome: FileOutcome::Replaced,
+                ..
             } if self.file.is_current() => Some("replaced"),
             _ => self.is_restore.then_some("restored"),
         };

@@ -2,19 +2,21 @@
 
 use std::time::Instant;
 
-use zephyrfs_core::command::{Author, BeginUpload, ComposeFile, DiscardFiles, Lifetimes, PAGE, PromoteFile};
+use zephyrfs_core::command::{
+    Author, BeginUpload, ComposeFile, DiscardFiles, Lifetimes, NewVersion, PAGE, PromoteFile,
+};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::gate::versions::gives_way;
 use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Fate, FileKind, FileRow};
 use zephyrfs_core::units::{Millis, Timestamp};
-use zephyrfs_core::{Command, FileOutcome, ReadSet, View};
+use zephyrfs_core::{Command, ReadSet, View};
 use zephyrfs_proto::coordinator as wire;
 
 use super::Files;
 use super::catalogue::FileSummary;
-use super::compose::outcome_of;
+use super::compose::{Promoted, outcome_of, with_lock};
 use super::prepared::{Audit, Prepared};
 use super::renamed::ListedRow;
 use super::request::{FileListQuery, UploadFilter};
@@ -32,7 +34,7 @@ pub struct StagedFile {
     pub token: String,
     /// Time of the deletion; `None` for an upload.
     pub deleted_at: Option<Timestamp>,
-    /// Earliest time at which it expires.
+    /// Earliest time at which it expires; the epoch if it does not.
     pub expires_at: Timestamp,
     /// The id under which a version ended, if its file was renamed later.
     pub earlier_id: Option<String>,
@@ -40,6 +42,13 @@ pub struct StagedFile {
     pub is_superseded: bool,
     /// The folder with which it was deleted.
     pub deleted_with: Option<String>,
+}
+
+/// The parts of a commit that only the long form of its command can express.
+#[derive(Default)]
+pub(super) struct Additions {
+    pub(super) deferred: Option<Box<BeginUpload>>,
+    pub(super) new_version: Option<Box<NewVersion>>,
 }
 
 /// Returns the folder that was deleted together with a version of this id.
@@ -219,7 +228,7 @@ impl Files {
         &self,
         request: wire::RestoreFileRequest,
         context: RequestContext,
-    ) -> Result<At<FileOutcome>, ServiceError> {
+    ) -> Result<At<Promoted>, ServiceError> {
         let change = self.prepare_restore(request, None, &context).await?;
         let _turn = self.turns.take(0, &context).await?;
         outcome_of(self.carry_out(change, &context).await?)
@@ -249,8 +258,15 @@ impl Files {
             return Box::pin(self.prepare_composition(composition, None, known, context)).await;
         }
         let author = self.access.author_for(&[&source], |_| false, context).await?;
-        self.prepare_promotion((source, author), 1, request.replaces, &[], None, context)
-            .await
+        self.prepare_promotion(
+            (source, author),
+            1,
+            request.replaces,
+            &[],
+            Additions::default(),
+            context,
+        )
+        .await
     }
 
     pub(super) async fn promote(
@@ -259,11 +275,11 @@ impl Files {
         copies: u32,
         replaces: Option<String>,
         vouchers: &[String],
-        deferred: Option<Box<BeginUpload>>,
+        additions: Additions,
         context: RequestContext,
-    ) -> Result<At<FileOutcome>, ServiceError> {
+    ) -> Result<At<Promoted>, ServiceError> {
         let preparing =
-            self.prepare_promotion((source, author), copies, replaces, vouchers, deferred, &context);
+            self.prepare_promotion((source, author), copies, replaces, vouchers, additions, &context);
         outcome_of(self.carry_out(preparing.await?, &context).await?)
     }
 
@@ -273,7 +289,7 @@ impl Files {
         copies: u32,
         replaces: Option<String>,
         vouchers: &[String],
-        deferred: Option<Box<BeginUpload>>,
+        additions: Additions,
         context: &RequestContext,
     ) -> Result<Prepared, ServiceError> {
         let replaces = replaces
@@ -283,9 +299,8 @@ impl Files {
             let digest = Fingerprinter::of("promote_file")
                 .text(source.as_str())
                 .number(copies.into());
-            digest
-                .list(replaces.as_slice(), |digest, hash| digest.text(hash))
-                .finish()
+            let digest = digest.list(replaces.as_slice(), |digest, hash| digest.text(hash));
+            with_lock(digest, additions.new_version.as_deref()).finish()
         })?;
         self.base.refresh_cluster_state().await?;
         let command = PromoteFile {
@@ -296,12 +311,18 @@ impl Files {
             keep_for: self.keep_for(),
             vouched: self.vouched_copies(vouchers, context).await?,
         };
-        let command = match deferred {
-            None => Command::PromoteFile(command),
-            deferred => Command::ComposeFile(ComposeFile {
+        let Additions {
+            deferred,
+            new_version,
+        } = additions;
+        let command = if deferred.is_none() && new_version.is_none() {
+            Command::PromoteFile(command)
+        } else {
+            Command::ComposeFile(ComposeFile {
                 deferred,
+                new_version,
                 ..command.composition()
-            }),
+            })
         };
         Ok(Prepared {
             command,

@@ -11,12 +11,14 @@ use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::row::{Attributes, FileKind, Metadata, Publicity};
 use zephyrfs_core::units::{AppliedIndex, ByteSize};
-use zephyrfs_core::{Command, FileOutcome, ReadSet, Rejection, Response, UploadTargets, View};
+use zephyrfs_core::{Command, ReadSet, Rejection, Response, UploadTargets, View};
 use zephyrfs_proto::coordinator as wire;
 
 use super::batch::FileResults;
+use super::compose::Promoted;
 use super::compose::with_metadata;
 use super::registration::{Placing, fingerprint_of};
+use super::stages::Additions;
 use super::validate::ValidFile;
 use super::{Files, validate};
 use crate::base::{Fingerprinter, RequestContext, ServiceError, unexpected_response};
@@ -301,7 +303,7 @@ impl Files {
         &self,
         uploads: Vec<wire::UploadCommit>,
         context: RequestContext,
-    ) -> Result<FileResults<FileOutcome>, ServiceError> {
+    ) -> Result<FileResults<Promoted>, ServiceError> {
         let commit = |commit: wire::UploadCommit, context: RequestContext| async move {
             let source = self.staged_id(commit.file_id, Stage::Upload, commit.upload_id)?;
             let copies = validate::copies(self.base.settings().max_nodes_per_chunk, commit.copies)?;
@@ -321,6 +323,8 @@ impl Files {
             {
                 author = Author::Trusted;
             }
+            self.base.refresh_cluster_state().await?;
+            let new_version = self.new_version(commit.new_version, &source, &context)?;
             let deadline = context.deadline;
             let promoted = self
                 .promote(
@@ -328,7 +332,10 @@ impl Files {
                     copies,
                     commit.replaces,
                     &commit.vouchers,
-                    deferred,
+                    Additions {
+                        deferred,
+                        new_version,
+                    },
                     context,
                 )
                 .await;

@@ -21,7 +21,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
         .routes(routes!(find))
 }
 
-fn status_of<T>(result: &Result<T, ServiceError>) -> u16 {
+pub(super) fn status_of<T>(result: &Result<T, ServiceError>) -> u16 {
     let status = result
         .as_ref()
         .map_or_else(|error| error_status(error).http, |_| StatusCode::OK);
@@ -54,6 +54,7 @@ async fn change(
         outcome: result.outcome.map_or("", |outcome| outcome.value).to_owned(),
         quota: result.quota,
         source_quota: result.source_quota,
+        version_id: result.version.map(|id| id.to_string()),
     };
     let results = results.into_iter().map(convert).collect();
     Ok(JsonResponse::ok(index, ChangeFilesResponse { results }))

@@ -27,6 +27,7 @@ pub(super) mod tokens;
 pub(super) mod transfers;
 pub(super) mod uploads;
 pub(super) mod users;
+pub(super) mod versions;
 pub(super) mod watch;
 pub(super) mod welcome;
 pub(super) mod why;

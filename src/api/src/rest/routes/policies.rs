@@ -83,6 +83,11 @@ async fn set(
             "prefix: is required with copies, keep_deleted and expire_after; send \"/\" for all files",
         ));
     }
+    if body.versions.is_some() && !has_prefix {
+        return Err(ApiError::invalid(
+            "prefix: is required with versions; send \"/\" for all files",
+        ));
+    }
     let changed = state.service.files.change_policy(body, context).await;
     respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::convert)
 }

@@ -336,7 +336,9 @@ impl Files {
                     let [planned, end] =
                         [old, &*new].map(|rules| Retention::new(rules, lifetimes).end(id, row));
                     let has_content = stage == Stage::Deleted && row.provenance.fate != Fate::Purged;
-                    if has_content && end.max(Some(now)) < planned {
+                    let is_sooner =
+                        end.is_some_and(|end| planned.is_none_or(|planned| end.max(now) < planned));
+                    if has_content && is_sooner {
                         let effect = &mut estimate.effect;
                         effect.shortened_versions += 1;
                         effect.shortened_bytes = effect.shortened_bytes.plus(row.history_size());

@@ -12,7 +12,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{Coverage, Policies, PolicySettings};
+use zephyrfs_core::row::{Coverage, Policies, PolicySettings, VersionChange, VersionSettings};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Millis};
 use zephyrfs_core::{Command, View};
 use zephyrfs_proto::coordinator as wire;
@@ -111,6 +111,13 @@ fn visible_to(scope: &Scope, policy: PolicyDetails) -> Option<PolicyDetails> {
 
 /// Returns true if a change gives some files below a prefix a shorter lifetime in a stage.
 fn shortens((old, new): (&View, &View), stage: Stage, prefix: &str) -> bool {
+    let listed_for = |rules: &View| {
+        let span = rules.policies.version_settings(prefix).keep_versions;
+        span.map_or(u64::MAX, Millis::get)
+    };
+    if stage == Stage::Deleted && listed_for(new) < listed_for(old) {
+        return true;
+    }
     let old = Retention::stored(old);
     let new = Retention::stored(new);
     new.lifetime(stage, prefix) < old.lifetime(stage, prefix)
@@ -174,6 +181,10 @@ impl Files {
         // Before the data version rises, no policy has a budget to clear, and no command can name one.
         if change.history_budget == Some(None) && !self.base.has_version(Version::BUDGETS) {
             change.history_budget = None;
+        }
+        let sets_versions = VersionSettings::default().changed(change.versions) != VersionSettings::default();
+        if !sets_versions && !self.base.has_version(Version::LOCKS) {
+            change.versions = VersionChange::default();
         }
         let idempotency = self.base.idempotency(&context, || {
             Fingerprinter::of("change_policy")

@@ -4,12 +4,13 @@ mod walk;
 
 use std::collections::BTreeSet;
 
-use zephyrfs_core::command::DiscardFiles;
-use zephyrfs_core::engine::At;
+use zephyrfs_core::command::{ChangeLock, DiscardFiles, Seen};
+use zephyrfs_core::engine::{At, Freshness};
+use zephyrfs_core::gate::locks::is_locked;
 use zephyrfs_core::id::FileId;
-use zephyrfs_core::row::{Fate, FileRow, Policies};
+use zephyrfs_core::row::{Authority, Fate, FileRow, Policies};
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_core::{Command, Rejection};
+use zephyrfs_core::{Command, ReadSet, Rejection};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 
@@ -35,6 +36,15 @@ pub struct PurgedVersions {
     pub next_page_token: Option<String>,
     /// Files and folders with other names whose history loses versions too.
     pub other_names: BTreeSet<String>,
+    /// Number of versions that stay, because they are locked.
+    pub locked: u64,
+}
+
+/// What the caller has asked for, besides the files.
+#[derive(Clone, Copy)]
+struct Options {
+    is_dry_run: bool,
+    authority: Authority,
 }
 
 impl Files {
@@ -52,6 +62,7 @@ impl Files {
             dry_run,
             recursive,
             page_token,
+            bypass_governance,
         } = request;
         let file: FileId = id(&self.base.limits.for_files(), "file_id", file_id)?;
         context.scope.check_file(&file)?;
@@ -65,12 +76,20 @@ impl Files {
             index,
             value: PurgedVersions::default(),
         };
+        let options = Options {
+            is_dry_run: dry_run,
+            authority: if bypass_governance {
+                Authority::Bypass
+            } else {
+                Authority::Operator
+            },
+        };
         if recursive {
             let token = page_token.unwrap_or_default();
-            Box::pin(self.purge_folder(file.as_str(), &token, dry_run, &mut purged, &context)).await?;
+            Box::pin(self.purge_folder(file.as_str(), &token, options, &mut purged, &context)).await?;
         } else {
             purged.value.has_current = view.files.contains_key(&file);
-            Box::pin(self.purge_file(&file, dry_run, &mut purged, &context)).await?;
+            Box::pin(self.purge_file(&file, options, &mut purged, &context)).await?;
         }
         if !dry_run {
             tracing::info!(%file, versions = purged.value.versions, "Versions purged");
@@ -85,11 +104,11 @@ impl Files {
     async fn purge_file(
         &self,
         file: &FileId,
-        dry_run: bool,
+        options: Options,
         purged: &mut At<PurgedVersions>,
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
-        let mut walk = Walk::begin(self, Target::File(file.to_string()), dry_run, context).await?;
+        let mut walk = Walk::begin(self, Target::File(file.to_string()), options, context).await?;
         while walk.step(purged).await? {}
         if !walk.has_found_versions() {
             return Err(ServiceError::Rejected {
@@ -105,7 +124,7 @@ impl Files {
         &self,
         folder: &str,
         token: &str,
-        dry_run: bool,
+        options: Options,
         purged: &mut At<PurgedVersions>,
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
@@ -114,7 +133,7 @@ impl Files {
         }
         let mut prefixes = Policies::spellings(if folder == "/" { "" } else { folder });
         prefixes.retain(|prefix| context.scope.shows(prefix));
-        let mut walk = Walk::begin(self, Target::Folder(prefixes), dry_run, context).await?;
+        let mut walk = Walk::begin(self, Target::Folder(prefixes), options, context).await?;
         walk.resume(token).await?;
         let until = clock::now() + time_left(context.deadline) / 4;
         while purged.value.next_page_token.is_none() && walk.step(purged).await? {
@@ -125,19 +144,22 @@ impl Files {
         Ok(())
     }
 
-    /// Purges versions that have content, and adds them to the result.
+    /// Purges versions and markers unless they are locked, and adds them to the result.
     async fn purge_page(
         &self,
-        page: Vec<(FileId, FileRow)>,
-        dry_run: bool,
+        mut page: Vec<(FileId, FileRow)>,
+        options: Options,
         purged: &mut At<PurgedVersions>,
         context: &RequestContext,
     ) -> Result<(), ServiceError> {
-        for (_, version) in &page {
+        if page.iter().any(|(_, version)| version.lock().is_set()) {
+            purged.value.locked += self.spare_locked(&mut page, options, context).await?;
+        }
+        for (_, version) in page.iter().filter(|(_, version)| !version.is_marker()) {
             purged.value.versions += 1;
             purged.value.bytes = purged.value.bytes.plus(version.history_size());
         }
-        if dry_run {
+        if options.is_dry_run {
             return Ok(());
         }
         for mut versions in batches(page) {
@@ -154,21 +176,72 @@ impl Files {
         Ok(())
     }
 
+    /// Removes the locked versions from a page, with the markers above them, and returns their number. Ends the locks that the
+    /// caller bypasses.
+    async fn spare_locked(
+        &self,
+        page: &mut Vec<(FileId, FileRow)>,
+        options: Options,
+        context: &RequestContext,
+    ) -> Result<u64, ServiceError> {
+        let rules = self.rules(Freshness::default(), context.deadline).await?.value;
+        let now = self.base.now();
+        let binds = |row: &FileRow, authority| {
+            row.lock()
+                .binding(authority, rules.cluster.as_ref(), now)
+                .is_set()
+        };
+        let mut locked = 0;
+        let mut last_locked = None;
+        page.retain(|(id, row)| {
+            if binds(row, options.authority) {
+                locked += 1;
+                last_locked = Some(id.public());
+                return false;
+            }
+            !row.is_marker() || last_locked != Some(id.public())
+        });
+        let bypassed = page
+            .iter()
+            .filter(|(_, row)| !options.is_dry_run && binds(row, Authority::Operator));
+        let unlock = |(id, row): &(FileId, FileRow)| {
+            let command = Command::ChangeLock(ChangeLock {
+                version: Seen::of(id, row),
+                retention: Some(None),
+                is_held: None,
+                authority: options.authority,
+            });
+            self.base.propose(command, None, context.deadline)
+        };
+        let unlocking: Vec<_> = bypassed.map(unlock).collect();
+        futures::future::try_join_all(unlocking).await?;
+        Ok(locked)
+    }
+
     async fn unpurged(
         &self,
         versions: &[FileId],
         context: &RequestContext,
     ) -> Result<Vec<FileId>, ServiceError> {
-        let fresh = RequestContext {
-            deadline: context.deadline,
-            ..RequestContext::default()
+        let reads = ReadSet {
+            files: versions.to_vec(),
+            cluster: true,
+            ..ReadSet::default()
         };
-        let view = self.base.view_of_files(&Vec::from_iter(versions), &fresh).await?;
-        let left = view.value.files.into_iter().filter(has_content);
-        Ok(left.map(|(id, _)| id).collect())
+        let reading = self
+            .base
+            .view("the versions", reads, Freshness::default(), context.deadline);
+        let view = reading.await?.value;
+        let now = self.base.rules_context();
+        // A client may have locked one in the meantime.
+        let left = view
+            .files
+            .iter()
+            .filter(|(_, row)| is_purgeable(row) && !is_locked(row, &view, &now));
+        Ok(left.map(|(id, _)| id.clone()).collect())
     }
 }
 
-fn has_content((_, version): &(FileId, FileRow)) -> bool {
-    version.provenance.fate != Fate::Purged
+fn is_purgeable(version: &FileRow) -> bool {
+    version.provenance.fate != Fate::Purged || version.is_marker()
 }

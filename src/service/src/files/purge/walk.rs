@@ -8,7 +8,7 @@ use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::row::{FileRow, MovedFrom};
 
-use super::{PurgedVersions, has_content};
+use super::{Options, PurgedVersions, is_purgeable};
 use crate::base::{
     InvalidField, RequestContext, ServiceError, decode_token_pair, encode_token_pair, local_at,
 };
@@ -141,7 +141,7 @@ pub(super) struct Walk<'w> {
     context: &'w RequestContext,
     search: NameSearch<'w>,
     target: Target,
-    dry_run: bool,
+    options: Options,
     levels: Vec<Level>,
     /// Several links may lead to one version under an earlier name.
     visited: HashSet<FileId>,
@@ -152,7 +152,7 @@ impl<'w> Walk<'w> {
     pub(super) async fn begin(
         files: &'w Files,
         target: Target,
-        dry_run: bool,
+        options: Options,
         context: &'w RequestContext,
     ) -> Result<Self, ServiceError> {
         let mut search = NameSearch::new(files, context);
@@ -176,7 +176,7 @@ impl<'w> Walk<'w> {
             context,
             search,
             target,
-            dry_run,
+            options,
             levels: vec![Level::of(places)],
             visited: HashSet::new(),
             has_found_versions: false,
@@ -275,7 +275,7 @@ impl<'w> Walk<'w> {
         } else {
             FileId::from(name).staged_prefix()
         };
-        let limit = if self.dry_run {
+        let limit = if self.options.is_dry_run {
             ROWS_PER_DRY_STEP
         } else {
             ROWS_PER_STEP
@@ -316,7 +316,7 @@ impl<'w> Walk<'w> {
     ) -> Result<(), ServiceError> {
         // A dry run leaves no sign of what another request has counted with the file's folder.
         let mut counted = Vec::new();
-        if self.dry_run && self.target.is_folder() {
+        if self.options.is_dry_run && self.target.is_folder() {
             let folder = id.parts().0.trim_end_matches(|character: char| character != '/');
             let names = self
                 .search
@@ -352,7 +352,7 @@ impl<'w> Walk<'w> {
         purged: &mut At<PurgedVersions>,
     ) -> Result<(), ServiceError> {
         self.has_found_versions |= !versions.is_empty();
-        versions.retain(has_content);
+        versions.retain(|(_, row)| is_purgeable(row));
         let other_names = &mut purged.value.other_names;
         if let Place::Earlier(earlier) = place {
             versions.retain(|(id, _)| self.visited.insert(id.clone()));
@@ -367,7 +367,7 @@ impl<'w> Walk<'w> {
         }
         keep_outermost(other_names);
         self.files
-            .purge_page(versions, self.dry_run, purged, self.context)
+            .purge_page(versions, self.options, purged, self.context)
             .await
     }
 }

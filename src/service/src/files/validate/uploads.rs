@@ -7,7 +7,8 @@ use zephyrfs_core::command::ChangePolicy;
 use zephyrfs_core::id::is_hash;
 use zephyrfs_core::row::capability::CHUNKS_HTTP;
 use zephyrfs_core::row::{
-    Attributes, Coverage, FileKind, MAX_DATA_SHARDS, Metadata, Publicity, content_size,
+    Attributes, Coverage, FileKind, LockMode, MAX_DATA_SHARDS, Metadata, Publicity, VersionChange,
+    Versioning, content_size,
 };
 use zephyrfs_core::units::{ByteSize, Millis};
 use zephyrfs_proto::coordinator as wire;
@@ -181,6 +182,57 @@ fn publicity(name: &str) -> Result<Option<Publicity>, ServiceError> {
     }
 }
 
+/// Validates a setting that an empty text clears.
+#[expect(
+    clippy::option_option,
+    reason = "the form in which commands keep or clear a setting"
+)]
+fn clearable<T>(
+    field: &str,
+    text: Option<String>,
+    parse: impl Fn(&str) -> Option<T>,
+    problem: &str,
+) -> Result<Option<Option<T>>, ServiceError> {
+    match text.as_deref() {
+        None => Ok(None),
+        Some("") => Ok(Some(None)),
+        Some(text) => parse(text).map_or_else(|| invalid(field, problem), |value| Ok(Some(Some(value)))),
+    }
+}
+
+fn version_change(settings: wire::VersionSettings) -> Result<VersionChange, ServiceError> {
+    let span = |field, text| {
+        let parse = |text: &str| {
+            duration::parse(text)
+                .filter(|span| *span <= MAX_KEEP)
+                .map(Millis::from)
+        };
+        clearable(
+            field,
+            text,
+            parse,
+            "must be a duration of at most 36500d, such as 30d",
+        )
+    };
+    Ok(VersionChange {
+        versioning: clearable(
+            "versions.versioning",
+            settings.versioning,
+            Versioning::named,
+            "must be on, lockable, suspended or off",
+        )?,
+        keep_versions: span("versions.keep_versions", settings.keep_versions)?,
+        lock_for: span("versions.lock_for", settings.lock_for)?,
+        lock_mode: clearable(
+            "versions.lock_mode",
+            settings.lock_mode,
+            LockMode::named,
+            "must be governance or compliance",
+        )?,
+        max_lock: span("versions.max_lock", settings.max_lock)?,
+    })
+}
+
 /// Validates a change of a policy.
 pub(crate) fn policy_change(
     limits: &Limits,
@@ -199,7 +251,9 @@ pub(crate) fn policy_change(
         is_lifecycle_rule,
         data_shards,
         history_budget,
+        versions,
     } = change;
+    let versions = version_change(versions.unwrap_or_default())?;
     if requested.is_none()
         && keep_deleted.is_none()
         && quota.is_none()
@@ -208,10 +262,11 @@ pub(crate) fn policy_change(
         && public.is_none()
         && data_shards.is_none()
         && history_budget.is_none()
+        && versions == VersionChange::default()
     {
         return invalid(
             "body",
-            "must have at least one of copies, data_shards, keep_deleted, expire_after, encryption, public, history_budget and quota",
+            "must have at least one of copies, data_shards, keep_deleted, expire_after, encryption, public, history_budget, versions and quota",
         );
     }
     let span = |text: String| match duration::parse(&text).filter(|span| *span <= MAX_KEEP) {
@@ -246,6 +301,7 @@ pub(crate) fn policy_change(
     };
     Ok(ChangePolicy {
         coverage: Coverage::Start,
+        versions,
         data_shards,
         history_budget: history_budget.map(|budget| Some(budget).filter(|budget| *budget > ByteSize::ZERO)),
         public: public.map(|name| publicity(&name)).transpose()?,
