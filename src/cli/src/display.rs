@@ -18,6 +18,15 @@ pub fn time(seconds: i64) -> String {
     }
 }
 
+/// Formats the time at which a version expires. 0 means that it does not.
+pub fn expiry(seconds: i64) -> String {
+    if seconds == 0 {
+        "never".to_owned()
+    } else {
+        time(seconds)
+    }
+}
+
 /// Formats a time of the engine as RFC 3339.
 pub fn timestamp(at: Timestamp) -> String {
     let seconds = i64::try_from(at.as_millis() / 1_000).unwrap_or(i64::MAX);

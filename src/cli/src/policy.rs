@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use zephyrfs_client::Api;
 use zephyrfs_client::api::ApiCall;
 use zephyrfs_proto::coordinator::{
-    ChangePolicyResponse, FilePolicy, ListPoliciesResponse, PolicyEffect, SetPolicyRequest,
+    ChangePolicyResponse, FilePolicy, ListPoliciesResponse, PolicyEffect, SetPolicyRequest, VersionSettings,
 };
 use zephyrfs_runtime::duration;
 use zephyrfs_runtime::prefix::Prefix;
@@ -23,7 +23,7 @@ const DEFAULT: &str = "default";
 /// A dry run reads all files below the prefix.
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Set the copies, the retention, the expiry and the quota of folders
+/// Set the copies, the retention, the locks, the expiry and the quota of folders
 #[derive(Debug, Args)]
 pub(crate) struct PolicyCommand {
     #[command(flatten)]
@@ -65,6 +65,8 @@ pub(crate) enum PolicyAction {
         /// Room for deleted and replaced versions, besides what the files leave of the quota; by default it equals the quota
         #[arg(long, value_name = "SIZE", value_parser = quota, group = "settings")]
         history_budget: Option<i64>,
+        #[command(flatten)]
+        versions: Box<VersionArgs>,
     },
     /// List the policies with their usage
     List,
@@ -85,6 +87,39 @@ pub(crate) struct ChangeArgs {
     yes: bool,
     #[command(flatten)]
     write: WriteArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct VersionArgs {
+    /// Lock each new version for this time, such as 30d; it can be replaced or deleted, but stays restorable; 0s for no lock
+    #[arg(long, value_name = "DURATION", value_parser = lifetime, group = "settings")]
+    lock_for: Option<String>,
+    /// Operators can bypass a governance lock, which is the default; nobody can end a compliance lock early
+    #[arg(long, value_parser = ["governance", "compliance", DEFAULT], group = "settings")]
+    lock_mode: Option<String>,
+    /// Show earlier versions to S3 clients, and keep them; `lockable` also lets clients lock them
+    #[arg(long, value_parser = ["on", "lockable", "suspended", "off", DEFAULT], group = "settings")]
+    versioning: Option<String>,
+    /// Time for which S3 shows an earlier version, such as 90d; by default for ever
+    #[arg(long, value_name = "DURATION", value_parser = lifetime, group = "settings")]
+    keep_versions: Option<String>,
+    /// Longest lock that others than operators may ask for; by default a year
+    #[arg(long, value_name = "DURATION", value_parser = lifetime, group = "settings")]
+    max_lock: Option<String>,
+}
+
+impl VersionArgs {
+    fn into_request(self) -> Option<VersionSettings> {
+        let choice = |text: Option<String>| text.map(|text| text.replace(DEFAULT, ""));
+        let settings = VersionSettings {
+            versioning: choice(self.versioning),
+            keep_versions: self.keep_versions,
+            lock_for: self.lock_for,
+            lock_mode: choice(self.lock_mode),
+            max_lock: self.max_lock,
+        };
+        (settings != VersionSettings::default()).then_some(settings)
+    }
 }
 
 /// An empty argument is more likely an unset variable than a wish to change all files.
@@ -151,7 +186,9 @@ impl PolicyAction {
                 public,
                 quota,
                 history_budget,
+                versions,
             } => {
+                let changes_listing = versions.keep_versions.is_some();
                 let encryption = encryption.map(|rule| rule.replace(DEFAULT, ""));
                 let body = SetPolicyRequest {
                     prefix,
@@ -164,9 +201,11 @@ impl PolicyAction {
                     data_shards,
                     quota,
                     history_budget,
+                    versions: versions.into_request(),
                     dry_run,
                 };
-                let is_risky = body.keep_deleted.is_some() || body.public.as_deref() == Some("");
+                let is_risky =
+                    body.keep_deleted.is_some() || changes_listing || body.public.as_deref() == Some("");
                 if is_risky && !dry_run && !yes {
                     let trial = SetPolicyRequest {
                         dry_run: true,
@@ -362,8 +401,25 @@ fn history(policy: &FilePolicy) -> String {
     format!("{size} of {}", display::size(room.max(0)))
 }
 
+/// Names the settings for versions and locks like their options.
+fn describe_versions(settings: VersionSettings) -> String {
+    let span = |text: Option<String>| text.map(|text| display::duration_text(&text));
+    let word = |text: Option<String>| text.map(|text| display::text(&text));
+    let values = [
+        ("versioning", word(settings.versioning)),
+        ("keep-versions", span(settings.keep_versions)),
+        ("lock-for", span(settings.lock_for)),
+        ("lock-mode", word(settings.lock_mode)),
+        ("max-lock", span(settings.max_lock)),
+    ];
+    let named = values
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("{name} {}", value?)));
+    named.collect::<Vec<_>>().join(", ")
+}
+
 fn render_list(policies: Vec<FilePolicy>) -> String {
-    let header = [
+    let mut header = vec![
         ("PREFIX", Align::Left),
         ("COPIES", Align::Right),
         ("KEEP DELETED", Align::Right),
@@ -377,6 +433,8 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
         ("DATA SHARDS", Align::Right),
         ("HISTORY", Align::Right),
     ];
+    let has_versions = policies.iter().any(|policy| policy.versions.is_some());
+    header.extend(has_versions.then_some(("VERSIONS AND LOCKS", Align::Left)));
     let state = |policy: &FilePolicy| match policy.quota {
         _ if policy.is_pending => "being applied",
         1.. if policy.used_bytes > policy.quota => "over quota",
@@ -392,7 +450,7 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
             _ => display::EMPTY.to_owned(),
         };
         let prefix = Prefix::of_policy(&policy.prefix, policy.includes_file).to_string();
-        vec![
+        let mut cells = vec![
             display::text(if prefix.is_empty() { "/" } else { &prefix }),
             count(policy.copies),
             display::duration_text(&policy.keep_deleted),
@@ -406,7 +464,15 @@ fn render_list(policies: Vec<FilePolicy>) -> String {
             display::text(&policy.public),
             count(policy.data_shards),
             history(&policy),
-        ]
+        ];
+        if has_versions {
+            cells.push(
+                policy
+                    .versions
+                    .map_or_else(|| display::EMPTY.to_owned(), describe_versions),
+            );
+        }
+        cells
     };
     table::rows(&header, policies.into_iter().map(row))
 }

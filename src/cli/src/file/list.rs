@@ -222,7 +222,7 @@ fn render_staged(since_heading: &str, token_heading: &str, rows: impl Iterator<I
             display::text(&row.file.file_id),
             display::size(row.file.file_size),
             display::time(row.since),
-            display::time(row.expires_at),
+            display::expiry(row.expires_at),
             display::text(&row.token),
         ]
     });

@@ -37,6 +37,9 @@ pub(crate) struct PurgeArgs {
     /// Do not ask before a folder is purged, or the history of another name
     #[arg(long)]
     yes: bool,
+    /// Also purge versions that have only a governance lock
+    #[arg(long)]
+    bypass_governance: bool,
 }
 
 /// What the purge of a folder destroys.
@@ -50,6 +53,9 @@ struct PurgedFolder {
     deleted_bytes: u64,
     /// Files and folders with other names that lose history.
     other_names: BTreeSet<String>,
+    /// Versions that stay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    locked_versions: Option<i64>,
 }
 
 /// Runs the command.
@@ -71,7 +77,13 @@ pub(super) async fn run(args: PurgeArgs, session: &mut Session<'_>) -> Result<()
 }
 
 async fn purge_file(
-    PurgeArgs { id, dry_run, yes, .. }: PurgeArgs,
+    PurgeArgs {
+        id,
+        dry_run,
+        yes,
+        bypass_governance,
+        ..
+    }: PurgeArgs,
     session: &mut Session<'_>,
 ) -> Result<(), CliError> {
     let name = display::text(&id);
@@ -87,29 +99,36 @@ async fn purge_file(
     let request = |dry_run| PurgeVersionsRequest {
         file_id: id.clone(),
         dry_run,
+        bypass_governance,
         ..PurgeVersionsRequest::default()
     };
-    if !dry_run && !yes {
-        let trial = request(true);
-        match session.send(session.api().purge_versions(&trial)).await {
-            Ok(response) => {
-                let planned = response.read()?;
-                if !planned.other_names.is_empty() {
-                    let plan = format!("{} of {name}", versions(planned.versions));
-                    confirm(&plan, &shared_history(&planned.other_names))?;
-                }
-            }
-            // The purge itself reports that.
-            Err(CliError::NotFound(_)) => {}
-            Err(error) => return Err(error),
-        }
+    let trial = request(true);
+    let planned = match session.send(session.api().purge_versions(&trial)).await {
+        Ok(response) => response.read()?,
+        // The purge itself reports that.
+        Err(CliError::NotFound(_)) => PurgeVersionsResponse::default(),
+        Err(error) => return Err(error),
+    };
+    if !dry_run && !yes && !planned.other_names.is_empty() {
+        let plan = format!("{} of {name}", versions(planned.versions));
+        confirm(&plan, &shared_history(&planned.other_names))?;
     }
     let request = request(dry_run);
     let purged = session.show(session.api().purge_versions(&request), render).await;
     if matches!(purged, Err(CliError::NotFound(_))) {
         session.output.note("to purge a folder, add a final slash");
     }
-    purged
+    purged?;
+    require_unlocked(planned.locked_versions)
+}
+
+/// A script must not take a folder for erased while versions are left.
+fn require_unlocked(locked: Option<i64>) -> Result<(), CliError> {
+    let Some(count) = locked else { return Ok(()) };
+    Err(CliError::Rejected(format!(
+        "locks keep {}; wait until they end, or add --bypass-governance for governance locks. A legal hold must be lifted first",
+        versions(count)
+    )))
 }
 
 async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(), CliError> {
@@ -121,7 +140,7 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
             "--delete would erase all files of the cluster; name a folder".to_owned(),
         ));
     }
-    let mut planned = purge_versions(&folder, true, session).await?;
+    let mut planned = purge_versions(&folder, true, args, session).await?;
     if args.delete {
         match session
             .catalogue()?
@@ -139,6 +158,7 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
     }
     // A typo must not look like an erased folder.
     if planned.versions == 0 && planned.deleted == 0 {
+        require_unlocked(planned.locked_versions)?;
         return Err(CliError::NotFound(format!(
             "{name} has no versions to purge; see `coordinator file list --deleted`"
         )));
@@ -147,9 +167,10 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
     let plan = planned.describe(&name);
     let remainder = if args.delete { "" } else { "Current files stay.\n" };
     if args.dry_run {
-        return session
+        session
             .output
-            .result(&planned, |_| format!("Would purge {plan}\n{shared}{remainder}"));
+            .result(&planned, |_| format!("Would purge {plan}\n{shared}{remainder}"))?;
+        return require_unlocked(planned.locked_versions);
     }
     if !args.yes {
         confirm(&plan, &shared)?;
@@ -166,7 +187,7 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
     let purged = PurgedFolder {
         deleted: planned.deleted,
         deleted_bytes: planned.deleted_bytes,
-        ..purge_versions(&folder, false, session).await?
+        ..purge_versions(&folder, false, args, session).await?
     };
     let size = display::size(purged.bytes);
     session.output.result(&purged, |purged| {
@@ -179,7 +200,8 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
             versions(purged.versions),
             shared_history(&purged.other_names)
         )
-    })
+    })?;
+    require_unlocked(purged.locked_versions)
 }
 
 /// Asks before anything is destroyed. `shared` is the result of [`shared_history`].
@@ -213,6 +235,7 @@ fn shared_history<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
 async fn purge_versions(
     folder: &str,
     dry_run: bool,
+    args: &PurgeArgs,
     session: &mut Session<'_>,
 ) -> Result<PurgedFolder, CliError> {
     let mut total = PurgedFolder::default();
@@ -221,6 +244,7 @@ async fn purge_versions(
         dry_run,
         recursive: true,
         page_token: None,
+        bypass_governance: args.bypass_governance,
     };
     loop {
         let page = session
@@ -230,6 +254,9 @@ async fn purge_versions(
         total.versions = total.versions.saturating_add(page.versions);
         total.bytes = total.bytes.saturating_add(page.bytes);
         total.other_names.extend(page.other_names);
+        if let Some(count) = page.locked_versions {
+            total.locked_versions = Some(count.saturating_add(total.locked_versions.unwrap_or(0)));
+        }
         if page.next_page_token.is_none() {
             return Ok(total);
         }

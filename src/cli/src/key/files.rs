@@ -56,7 +56,7 @@ struct KeySummary {
     /// Bytes of the current files.
     size: u64,
     versions: u64,
-    /// Unix seconds.
+    /// Unix seconds; 0 for never.
     last_version_expires_at: Option<i64>,
 }
 
@@ -64,7 +64,10 @@ impl KeySummary {
     fn count(&mut self, file: &KeyUse) {
         if file.version.is_some() {
             self.versions += 1;
-            self.last_version_expires_at = self.last_version_expires_at.max(file.expires_at);
+            let expiries = [self.last_version_expires_at, file.expires_at]
+                .into_iter()
+                .flatten();
+            self.last_version_expires_at = expiries.max_by_key(|expiry| (*expiry == 0, *expiry));
         } else {
             self.files += 1;
             self.size = self.size.saturating_add(file.size);
@@ -174,7 +177,8 @@ fn render_items(items: &[KeyUse]) -> String {
             size(file.size),
             display::optional(file.key_id.as_deref()),
             display::text(file.version.as_deref().unwrap_or("current")),
-            display::time(file.expires_at.unwrap_or(0)),
+            file.expires_at
+                .map_or_else(|| display::EMPTY.to_owned(), display::expiry),
         ]
     };
     table::rows(&header, items.iter().map(row))
@@ -194,6 +198,7 @@ fn render_summary(keys: &[KeySummary], path: &str) -> String {
             _ if key.key_id.is_none() => display::EMPTY.to_owned(),
             _ if key.key_id.as_deref() == Some(CLUSTER) => "the cluster keeps these keys".to_owned(),
             _ if key.files > 0 => "by current files".to_owned(),
+            Some(0) => "by versions that do not expire".to_owned(),
             Some(expiry) => format!("until {}", display::time(expiry)),
             None if path.is_empty() => "no".to_owned(),
             None => format!("not in {}", display::text(path)),

@@ -21,7 +21,7 @@ pub struct KeyUse {
     pub size: u64,
     /// Id of a deleted or replaced version; `None` for the current file.
     pub version: Option<String>,
-    /// Earliest time at which that version expires, in Unix seconds.
+    /// Earliest time at which that version expires, in Unix seconds; 0 for never.
     pub expires_at: Option<i64>,
 }
 

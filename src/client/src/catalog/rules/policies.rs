@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use zephyrfs_api_client::{Api, ClientError};
 use zephyrfs_cipher::own_key_id_of;
-use zephyrfs_proto::coordinator::{FilePolicy, SetPolicyRequest};
+use zephyrfs_proto::coordinator::{FilePolicy, SetPolicyRequest, VersionSettings};
 use zephyrfs_runtime::duration;
 use zephyrfs_runtime::prefix::Prefix;
 
@@ -22,8 +22,11 @@ const NEVER: u64 = 36_500 * DAY_MILLIS;
 const PUBLIC: [&str; 3] = ["including-encrypted", "on", "off"];
 const INCLUDING_ENCRYPTED: u64 = 0;
 const PRIVATE: u64 = 2;
+const VERSIONING: [&str; 4] = ["off", "suspended", "on", "lockable"];
+const LOCK_MODES: [&str; 2] = ["governance", "compliance"];
 
-/// A setting of a policy. Its value is a number: milliseconds, copies, shards, bytes, 1 for required encryption, or a position in [`PUBLIC`].
+/// A setting of a policy. Its value is a number: milliseconds, copies, shards, bytes, 1 for required encryption, or a position in
+/// a list of names, such as [`PUBLIC`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Setting {
     KeepDeleted,
@@ -34,12 +37,17 @@ enum Setting {
     Public,
     DataShards,
     HistoryBudget,
+    Versioning,
+    KeepVersions,
+    LockFor,
+    LockMode,
+    MaxLock,
 }
 
 type Settings = BTreeMap<Setting, u64>;
 
 impl Setting {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 13] = [
         Self::KeepDeleted,
         Self::Encryption,
         Self::Copies,
@@ -48,12 +56,19 @@ impl Setting {
         Self::Public,
         Self::DataShards,
         Self::HistoryBudget,
+        Self::Versioning,
+        Self::KeepVersions,
+        Self::LockFor,
+        Self::LockMode,
+        Self::MaxLock,
     ];
 
     /// Returns true if files may be less safe with the new value. `None` is a default of the cluster that is not known.
     fn weakens(self, old: Option<u64>, new: Option<u64>) -> bool {
         match (old, new) {
             _ if matches!(self, Self::Quota | Self::DataShards | Self::HistoryBudget) => false,
+            // They matter only with versioning, and a source without it has the longest of the first.
+            _ if matches!(self, Self::KeepVersions | Self::MaxLock) => false,
             (Some(old), Some(new)) => new < old,
             (old, new) => old != new,
         }
@@ -69,23 +84,41 @@ impl Setting {
             Self::Public => "public access",
             Self::DataShards => "the number of data shards",
             Self::HistoryBudget => "the history budget",
+            Self::Versioning => "versioning",
+            Self::KeepVersions => "the expiry of listed versions",
+            Self::LockFor => "the lock of new versions",
+            Self::LockMode => "the mode of locks",
+            Self::MaxLock => "the longest lock",
         }
     }
 
     fn text(self, value: Option<u64>) -> String {
         match (self, value) {
-            (Self::ExpireAfter, Some(NEVER..)) => "never".to_owned(),
-            (Self::KeepDeleted | Self::ExpireAfter, Some(millis)) => span_text(millis),
+            (Self::ExpireAfter | Self::KeepVersions, Some(NEVER..)) => "never".to_owned(),
+            (
+                Self::KeepDeleted | Self::ExpireAfter | Self::KeepVersions | Self::LockFor | Self::MaxLock,
+                Some(millis),
+            ) => span_text(millis),
+            (Self::Versioning, Some(position)) => name_at(&VERSIONING, position),
+            (Self::LockMode, Some(position)) => name_at(&LOCK_MODES, position),
             (Self::Encryption, Some(0)) => "optional".to_owned(),
             (Self::Encryption, Some(_)) => "required".to_owned(),
             (Self::DataShards, Some(1)) => "1 (whole copies)".to_owned(),
             (Self::Copies | Self::DataShards, Some(count)) => count.to_string(),
             (Self::Quota | Self::HistoryBudget, Some(bytes)) => format!("{bytes} bytes"),
-            (Self::Public, Some(position)) => PUBLIC[position.min(PRIVATE) as usize].to_owned(),
+            (Self::Public, Some(position)) => name_at(&PUBLIC, position),
             (Self::Quota, None) => "unlimited".to_owned(),
             (_, None) => "the cluster's default".to_owned(),
         }
     }
+}
+
+fn name_at(names: &[&str], position: u64) -> String {
+    names[(position as usize).min(names.len() - 1)].to_owned()
+}
+
+fn position_of(names: &[&str], name: &str) -> Option<u64> {
+    names.iter().position(|known| *known == name).map(|at| at as u64)
 }
 
 fn span_text(millis: u64) -> String {
@@ -105,6 +138,7 @@ fn settings_of(policy: &FilePolicy) -> Settings {
         "" => None,
         rule => Some(u64::from(rule == "required")),
     };
+    let versions = policy.versions.clone().unwrap_or_default();
     let unless_zero = |value: u64| (value > 0).then_some(value);
     let values = [
         (Setting::KeepDeleted, parse_span(&policy.keep_deleted)),
@@ -117,12 +151,26 @@ fn settings_of(policy: &FilePolicy) -> Settings {
             Setting::HistoryBudget,
             unless_zero(policy.history_budget.unsigned_abs()),
         ),
+        (Setting::Public, position_of(&PUBLIC, &policy.public)),
         (
-            Setting::Public,
-            PUBLIC
-                .iter()
-                .position(|name| *name == policy.public)
-                .map(|at| at as u64),
+            Setting::Versioning,
+            position_of(&VERSIONING, &versions.versioning.unwrap_or_default()),
+        ),
+        (
+            Setting::KeepVersions,
+            versions.keep_versions.as_deref().and_then(parse_span),
+        ),
+        (
+            Setting::LockFor,
+            versions.lock_for.as_deref().and_then(parse_span),
+        ),
+        (
+            Setting::LockMode,
+            position_of(&LOCK_MODES, &versions.lock_mode.unwrap_or_default()),
+        ),
+        (
+            Setting::MaxLock,
+            versions.max_lock.as_deref().and_then(parse_span),
         ),
     ];
     values
@@ -161,6 +209,10 @@ impl Policies {
             (Setting::ExpireAfter, NEVER),
             (Setting::Public, PRIVATE),
             (Setting::DataShards, 1),
+            (Setting::Versioning, 0),
+            (Setting::KeepVersions, NEVER),
+            (Setting::LockFor, 0),
+            (Setting::LockMode, 0),
         ]
         .into();
         Self {
@@ -306,15 +358,23 @@ pub(crate) struct PlannedPolicy {
 impl PlannedPolicy {
     pub(crate) fn request(&self, dry_run: bool) -> SetPolicyRequest {
         let value = |setting| self.settings.get(&setting).copied();
+        let name = |setting: Setting| value(setting).map(|position| setting.text(Some(position)));
+        let versions = VersionSettings {
+            versioning: name(Setting::Versioning),
+            keep_versions: value(Setting::KeepVersions).map(span_text),
+            lock_for: value(Setting::LockFor).map(span_text),
+            lock_mode: name(Setting::LockMode),
+            max_lock: value(Setting::MaxLock).map(span_text),
+        };
         SetPolicyRequest {
-            versions: None,
+            versions: (versions != VersionSettings::default()).then_some(versions),
             prefix: self.written.clone(),
             keep_deleted: value(Setting::KeepDeleted).map(span_text),
-            encryption: value(Setting::Encryption).map(|rule| Setting::Encryption.text(Some(rule))),
+            encryption: name(Setting::Encryption),
             copies: value(Setting::Copies).and_then(|copies| copies.try_into().ok()),
             expire_after: value(Setting::ExpireAfter).map(span_text),
             quota: value(Setting::Quota).map(u64::cast_signed),
-            public: value(Setting::Public).map(|position| Setting::Public.text(Some(position))),
+            public: name(Setting::Public),
             is_lifecycle_rule: false,
             history_budget: value(Setting::HistoryBudget).map(u64::cast_signed),
             dry_run,

@@ -54,7 +54,7 @@ async function* versionsBelow(prefix) {
         modified: file.written_at * 1000,
         version: ending.version,
         endedAt: ending.deleted_at_millis,
-        expiresAt: ending.expires_at * 1000,
+        expiresAt: ending.expires_at * 1000 || Infinity,
         namedSince: ending.named_since_millis,
         isDeleted: !ending.is_moved && !ending.is_superseded,
         deletedWith: ending.deleted_with,
@@ -161,6 +161,9 @@ const closing = (action) => () => {
   return action();
 };
 
+/** @param {number} end */
+const keptUntil = (end) => (end === Infinity ? "kept without a time limit" : `kept until ${time(end)}`);
+
 /** @param {string} id of a file or a folder @param {Version[]} versions the latest first */
 function deletedRow(id, versions) {
   const name = escaped(nameOf(id));
@@ -170,7 +173,7 @@ function deletedRow(id, versions) {
   const bringBack = closing(() => restore(versions, false));
   return html`<li>
     ${icon(isFolder(id) ? "folder" : "file")}
-    <div><p>${name}</p><small>${content} · deleted ${time(versions[0]?.endedAt ?? 0)} · kept until ${time(until)}</small></div>
+    <div><p>${name}</p><small>${content} · deleted ${time(versions[0]?.endedAt ?? 0)} · ${keptUntil(until)}</small></div>
     <div class="buttons">
       ${isFolder(id) ? button("Open", open, "", { label: `Open ${name}` }) : nothing}
       ${canWrite(id) ? button("Restore", bringBack, "", { label: `Restore ${name}` }) : nothing}
@@ -185,7 +188,7 @@ function versionRow(version) {
   return html`<li>
     <div>
       <p>Until ${exactTime(version.endedAt)}</p>
-      <small>${size(version.size)}${name} · kept until ${time(version.expiresAt)}</small>
+      <small>${size(version.size)}${name} · ${keptUntil(version.expiresAt)}</small>
     </div>
     <div class="buttons">
       ${button("Download", () => downloadFile(version))} ${canWrite(version.id) ? button("Restore", bringBack) : nothing}
