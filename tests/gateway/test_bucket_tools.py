@@ -176,3 +176,12 @@ def test_parts_keep_their_checksums_in_secret_and_in_copies(network, s3, bucket)
     headers = {"Authorization": f"Bearer {network.token('client')}"}
     record = requests.get(f"{network.endpoint}/api/v1/files/{bucket}%2Fk", headers=headers, verify=network.ca)
     assert '"digests"' in record.text and sums[0][:40] not in record.text
+
+
+def test_upload_without_room_for_the_checksums_of_its_parts_still_completes(s3, bucket):
+    upload = create_upload(s3, bucket, "k", ChecksumAlgorithm="SHA256", Metadata={"a": "a" * 2_999})
+    stored = s3.upload_part(**upload, PartNumber=1, Body=b"x", ChecksumAlgorithm="SHA256")
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": stored["ETag"]}]})
+    found = s3.get_object_attributes(Bucket=bucket, Key="k", ObjectAttributes=["ObjectParts", "Checksum"])
+    assert found["ObjectParts"]["Parts"] == [{"PartNumber": 1, "Size": 1}]
+    assert found["Checksum"]["ChecksumSHA256"]
