@@ -58,6 +58,10 @@ pub enum Cause {
     OtherFolderKey,
     /// The folder of a new user has files or history, or others can read it.
     FolderInUse,
+    /// The lock of a version forbids the change, or the caller may not ask for such a lock.
+    Locked,
+    /// Clients cannot lock versions in this folder.
+    NotLockable,
 }
 
 impl Cause {
@@ -106,6 +110,8 @@ impl Cause {
             "folder in use" => Some(Self::FolderInUse),
             "stale key" => Some(Self::StaleKey),
             "other folder key" => Some(Self::OtherFolderKey),
+            "locked" => Some(Self::Locked),
+            "not lockable" => Some(Self::NotLockable),
             _ => None,
         }
     }

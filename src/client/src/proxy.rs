@@ -15,7 +15,9 @@ use zephyrfs_proto::coordinator::{ChunkOnNode, FileRecord, GetFileInfoResponse};
 use zephyrfs_proto::rest::FileChange;
 use zephyrfs_tls::Credentials;
 
-pub use crate::catalog::batches::{ANY_NAME, change_files, find_first_files};
+pub use crate::catalog::batches::{
+    ANY_NAME, change_files, delete_files, find_first_files, withdraw_versions,
+};
 use crate::catalog::dry_run::Planned;
 pub use crate::catalog::rules::encryption::is_encrypted;
 pub use crate::catalog::rules::moves::MoveRules;
@@ -32,6 +34,7 @@ pub use crate::put::chunker::{MAX_BODY_FILE, Schedule};
 pub use crate::put::renewal::renewal_interval;
 pub use crate::put::stream::{
     Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamTarget, StreamWriter,
+    version_field,
 };
 pub use crate::put::writer::MAX_SMALL_FILE;
 use crate::report::Outcome;

@@ -24,6 +24,7 @@ pub(crate) enum Code {
     InvalidAccessKeyId,
     InvalidArgument,
     InvalidBucketName,
+    InvalidBucketState,
     InvalidDigest,
     InvalidObjectState,
     InvalidPart,
@@ -31,6 +32,7 @@ pub(crate) enum Code {
     InvalidPolicyDocument,
     InvalidRange,
     InvalidRequest,
+    InvalidRetentionPeriod,
     InvalidTag,
     KeyTooLongError,
     MalformedPOSTRequest,
@@ -46,6 +48,7 @@ pub(crate) enum Code {
     NoSuchPublicAccessBlockConfiguration,
     NoSuchTagSet,
     NoSuchUpload,
+    NoSuchVersion,
     NoSuchWebsiteConfiguration,
     NotImplemented,
     ObjectLockConfigurationNotFoundError,
@@ -69,7 +72,7 @@ pub(crate) enum Code {
 pub(crate) struct Failure {
     pub(crate) code: Code,
     pub(crate) message: String,
-    pub(crate) header: Option<(&'static str, String)>,
+    pub(crate) headers: Vec<(&'static str, String)>,
     /// The message is made of sentences that a page can show as they are.
     is_for_people: bool,
     /// The coordinator's reason for a refusal.
@@ -81,7 +84,7 @@ impl Code {
         Failure {
             code: self,
             message: message.to_string(),
-            header: None,
+            headers: Vec::new(),
             is_for_people: false,
             cause: None,
         }
@@ -116,13 +119,14 @@ impl Code {
             | Self::NoSuchPublicAccessBlockConfiguration
             | Self::NoSuchTagSet
             | Self::NoSuchUpload
+            | Self::NoSuchVersion
             | Self::NoSuchWebsiteConfiguration
             | Self::ObjectLockConfigurationNotFoundError
             | Self::OwnershipControlsNotFoundError
             | Self::ReplicationConfigurationNotFoundError
             | Self::ServerSideEncryptionConfigurationNotFoundError => StatusCode::NOT_FOUND,
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
-            Self::BucketNotEmpty | Self::OperationAborted => StatusCode::CONFLICT,
+            Self::BucketNotEmpty | Self::InvalidBucketState | Self::OperationAborted => StatusCode::CONFLICT,
             Self::PreconditionFailed => StatusCode::PRECONDITION_FAILED,
             Self::InvalidRange => StatusCode::RANGE_NOT_SATISFIABLE,
             Self::VisitorTrafficExceeded => StatusCode::TOO_MANY_REQUESTS,
@@ -140,6 +144,11 @@ impl Failure {
         Code::InternalError.with(error)
     }
 
+    pub(crate) fn with_header(mut self, name: &'static str, value: impl Display) -> Self {
+        self.headers.push((name, value.to_string()));
+        self
+    }
+
     /// Converts the error of a transfer, in whose course the SDK makes requests of its own.
     pub(crate) fn of_transfer(error: ClientError) -> Self {
         match error.status() {
@@ -149,6 +158,7 @@ impl Failure {
                 ..Code::ServiceUnavailable.with(error)
             },
             _ if error.cause().is_some_and(Cause::is_rule) => error.into(),
+            _ if error.cause() == Some(Cause::NotLockable) => error.into(),
             // These are not about the client's file: an upload has ended or lacks copies. Clients must try again.
             Some(StatusCode::NOT_FOUND | StatusCode::CONFLICT) => Code::ServiceUnavailable.with(error),
             _ => error.into(),
@@ -196,7 +206,8 @@ impl Failure {
     }
 
     pub(crate) fn respond(mut self, status: StatusCode, body: impl IntoResponse) -> Response {
-        (status, AppendHeaders(self.header.take()), Extension(self), body).into_response()
+        let headers = std::mem::take(&mut self.headers);
+        (status, AppendHeaders(headers), Extension(self), body).into_response()
     }
 }
 
@@ -264,6 +275,10 @@ impl From<ClientError> for Failure {
             ClientError::Unsupported(reason) => {
                 Code::InvalidObjectState.with(format!("the gateway cannot read this: {reason}"))
             }
+            error @ ClientError::CoordinatorTooOld { .. } => Self {
+                cause: error.cause(),
+                ..Code::ServiceUnavailable.with(error)
+            },
             error => Code::ServiceUnavailable.with(error),
         }
     }
@@ -273,6 +288,7 @@ fn code_of_rejection(status: StatusCode, cause: Option<Cause>) -> Code {
     match status.as_u16() {
         _ if cause == Some(Cause::FileEncrypted) => Code::InvalidObjectState,
         _ if cause == Some(Cause::NoFolder) => Code::NoSuchBucket,
+        _ if cause == Some(Cause::NotLockable) => Code::InvalidRequest,
         401 => Code::Unauthenticated,
         403 => Code::AccessDenied,
         404 => Code::NoSuchKey,
@@ -302,7 +318,7 @@ impl IntoResponse for Failure {
     fn into_response(mut self) -> Response {
         let body = Json(self.to_json());
         if self.code == Code::Unauthenticated {
-            self.header = Some(("www-authenticate", "Bearer".to_owned()));
+            self = self.with_header("www-authenticate", "Bearer");
         }
         let status = if self.code == Code::EntityTooLarge {
             StatusCode::PAYLOAD_TOO_LARGE

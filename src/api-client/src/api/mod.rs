@@ -19,6 +19,7 @@ mod repair;
 mod tests;
 mod uploads;
 mod users;
+mod versions;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -4,7 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 
 use zephyrfs_api_client::{Api, Cause, ClientError, StatusCode};
 use zephyrfs_proto::coordinator::{FileQuota, FileRecord, Refusal};
-use zephyrfs_proto::rest::{ChangeFilesRequest, FileChange, FindFilesRequest, MAX_BATCH_FILES, SoughtFile};
+use zephyrfs_proto::rest::{
+    ChangeFilesRequest, FileChange, FindFilesRequest, MAX_BATCH_FILES, NamedVersion, SoughtFile,
+    WithdrawVersionsRequest,
+};
 
 use crate::report::Outcome;
 
@@ -20,6 +23,8 @@ pub const ANY_NAME: &str = "";
 /// The coordinator's answer about one file.
 pub(crate) struct Answer {
     pub(crate) outcome: Result<Outcome, ClientError>,
+    /// Id of the version or the marker that the change has made.
+    version_id: Option<String>,
     /// Only in a dry run.
     pub(crate) quota: Option<FileQuota>,
     pub(crate) source_quota: Option<FileQuota>,
@@ -33,6 +38,51 @@ pub async fn change_files(
 ) -> Vec<Result<Outcome, ClientError>> {
     let answers = send_changes(api, changes, names, false).await;
     answers.into_iter().map(|answer| answer.outcome).collect()
+}
+
+/// Like [`change_files`], for deletions. A result has the id of the marker that its deletion has left, if there is one.
+pub async fn delete_files(api: &Api, deletions: Vec<FileChange>) -> Vec<Result<Option<String>, ClientError>> {
+    let answers = send_changes(api, deletions, ANY_NAME, false).await;
+    let marker = |answer: Answer| answer.outcome.map(|_| answer.version_id);
+    answers.into_iter().map(marker).collect()
+}
+
+/// Takes versions off the list, and returns their results in the same order. A result is true for a marker.
+///
+/// # Errors
+/// The error of a request. Earlier requests have then taken effect, and repeating them is harmless.
+pub async fn withdraw_versions(
+    api: &Api,
+    versions: Vec<NamedVersion>,
+    bypass_governance: bool,
+) -> Result<Vec<Result<bool, ClientError>>, ClientError> {
+    let mut results = Vec::new();
+    let mut max_bytes = REQUEST_BYTES;
+    while results.len() < versions.len() {
+        let waiting = &versions[results.len()..];
+        let sizes = waiting.iter().map(|version| FILE_BYTES + version.file_id.len());
+        let count = count_fitting(sizes.clone(), max_bytes);
+        let request = WithdrawVersionsRequest {
+            versions: waiting[..count].to_vec(),
+            bypass_governance,
+        };
+        let batch = match api.withdraw_versions(&request).await {
+            Err(error) if count > 1 && error.status() == Some(StatusCode::PAYLOAD_TOO_LARGE) => {
+                max_bytes = sizes.take(count).sum::<usize>() / 2;
+                continue;
+            }
+            batch => batch?,
+        };
+        let answers = batch.response.results;
+        if answers.len() != count {
+            return Err(wrong_count(batch.url, answers.len(), count));
+        }
+        results.extend(answers.into_iter().map(|answer| match answer.refusal {
+            None => Ok(answer.was_marker),
+            Some(refusal) => Err(rejection(answer.status, refusal, &batch.url)),
+        }));
+    }
+    Ok(results)
 }
 
 pub(crate) async fn send_changes(
@@ -81,6 +131,7 @@ pub(crate) async fn send_changes(
             Err(error) => {
                 answers.resize_with(total, || Answer {
                     outcome: Err(for_each_file(&error)),
+                    version_id: None,
                     quota: None,
                     source_quota: None,
                 });
@@ -116,6 +167,7 @@ async fn send_batch(api: &Api, request: &ChangeFilesRequest) -> Result<Vec<Answe
             None => Ok(Outcome::named(&result.outcome)),
             Some(refusal) => Err(rejection(result.status, refusal, &batch.url)),
         },
+        version_id: result.version_id,
         quota: result.quota,
         source_quota: result.source_quota,
     });

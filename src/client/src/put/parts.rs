@@ -7,7 +7,7 @@
 use tokio::time::sleep;
 use zephyrfs_api_client::{Cause, ClientError, StatusCode};
 use zephyrfs_cipher::EncryptionKey;
-use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource, NewUpload};
+use zephyrfs_proto::coordinator::{ComposeFileRequest, ComposeFileResponse, FileSource, NewUpload};
 use zephyrfs_runtime::panics::blocking;
 
 use super::content::HashedFile;
@@ -15,7 +15,7 @@ use super::renewal::Renewal;
 use super::requests::{describe_chunks, only};
 use super::retry::RETRY_DELAY;
 use super::source::Source;
-use super::stream::{Ending, Product};
+use super::stream::{Ending, Product, version_field};
 use super::upload::{MAX_RECOMMITS, Upload};
 use super::writer::Writer;
 use crate::content::budget::{Budget, BudgetSizes};
@@ -24,7 +24,6 @@ use crate::content::digests::{self, DIGESTS};
 use crate::content::keys::{content_size, file_hash};
 use crate::get::layout::StoredChunk;
 use crate::get::reader::{ChunkOwner, Reader};
-use crate::report::Outcome;
 use crate::transfer::cluster_keys::is_outdated_key;
 
 /// Chunks whose copies one request looks up.
@@ -127,7 +126,7 @@ impl<'w> Parts<'w> {
         segment: HashedFile,
         hash: blake3::Hash,
         mut ending: Ending,
-    ) -> Result<Outcome, ClientError> {
+    ) -> Result<ComposeFileResponse, ClientError> {
         if let Some(digests) = &ending.digests {
             let sealed = digests::seal(digests, segment.key.as_ref())?;
             ending.metadata.insert(DIGESTS.to_owned(), sealed);
@@ -148,13 +147,14 @@ impl<'w> Parts<'w> {
             merge_metadata: ending.merges_metadata,
             keep_attributes: !ending.replaces_attributes,
             rules: self.writer.rules_of_commit(),
+            new_version: version_field(ending.new_version, &self.writer.limits()),
             renames_folder: origin.and_then(|origin| origin.renamed_folder.clone()),
             allow_weaker_policy: origin.is_some_and(|origin| origin.allow_weaker_policy),
             ..join_request(self.writer, self.file_id, &self.parts)
         };
-        let outcome = self.join(segment, request, true).await?;
+        let composed = self.join(segment, request, true).await?;
         self.parts.clear();
-        Ok(outcome)
+        Ok(composed)
     }
 
     /// Releases the parts.
@@ -179,7 +179,7 @@ impl<'w> Parts<'w> {
         mut upload: Upload<'w>,
         request: ComposeFileRequest,
         is_last: bool,
-    ) -> Result<Outcome, ClientError> {
+    ) -> Result<ComposeFileResponse, ClientError> {
         let result = self.send_and_join(&mut upload, request, is_last).await;
         if result.is_err() {
             upload.abort().await;
@@ -192,7 +192,7 @@ impl<'w> Parts<'w> {
         upload: &mut Upload<'w>,
         mut request: ComposeFileRequest,
         is_last: bool,
-    ) -> Result<Outcome, ClientError> {
+    ) -> Result<ComposeFileResponse, ClientError> {
         self.keep_alive(upload.send()).await??;
         let writer = self.writer;
         let api = &writer.transfer.api;
@@ -211,7 +211,7 @@ impl<'w> Parts<'w> {
             };
             match composing.await {
                 Err(error) if may_lack_copies(&error) && recommits < MAX_RECOMMITS => recommits += 1,
-                response => return Ok(Outcome::named(&response?.outcome)),
+                response => return response,
             }
             request.sources.pop();
             sleep(RETRY_DELAY).await;
@@ -281,6 +281,7 @@ impl<'w> Parts<'w> {
 fn may_lack_copies(error: &ClientError) -> bool {
     matches!(error.status(), Some(StatusCode::CONFLICT | StatusCode::FORBIDDEN))
         && !error.cause().is_some_and(Cause::is_rule)
+        && !matches!(error.cause(), Some(Cause::Locked | Cause::NotLockable))
         && !is_outdated_key(error)
 }
 

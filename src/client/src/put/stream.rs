@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use zephyrfs_api_client::{ClientError, SpoolError};
 use zephyrfs_cipher::{EncryptionKey, FRAME};
-use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits, WriteRules};
+use zephyrfs_proto::coordinator::{FileAttributes, NewVersion, UploadLimits, WriteRules};
 use zephyrfs_runtime::panics::blocking;
 
 use super::chunker::{Chunker, Schedule};
@@ -87,6 +87,13 @@ pub struct Ending {
     pub digests: Option<String>,
     /// A file with equal content gets the mode and the time of the stream. Usually it keeps its own, because a stream has none.
     pub replaces_attributes: bool,
+    /// Where versioning is on, even equal content becomes a new version. It gets this lock.
+    pub new_version: Option<NewVersion>,
+}
+
+/// Returns the field `new_version` of a request. A cluster that would refuse the field has no versioning, so only a lock needs it.
+pub fn version_field(version: Option<NewVersion>, limits: &UploadLimits) -> Option<NewVersion> {
+    version.filter(|version| limits.checks_commits || *version != NewVersion::default())
 }
 
 /// A stretch of a stream.
@@ -121,6 +128,8 @@ pub struct StoredStream {
     pub size: u64,
     /// BLAKE3 hash of the content.
     pub hash: blake3::Hash,
+    /// Id of the version; `None` without versioning.
+    pub version_id: Option<String>,
 }
 
 /// The file that a stream is written to, and what the coordinator checks before any content is sent.
@@ -440,7 +449,12 @@ impl StreamWriter {
                 }
                 sent => {
                     let size = segment.stream_hasher.count();
-                    return Ok(sent?.map(|outcome| StoredStream { outcome, size, hash }));
+                    return Ok(sent?.map(|composed| StoredStream {
+                        outcome: Outcome::named(&composed.outcome),
+                        size,
+                        hash,
+                        version_id: composed.version_id,
+                    }));
                 }
             }
         }

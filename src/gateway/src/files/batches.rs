@@ -1,7 +1,7 @@
 //! Looks up and deletes many files with a few calls to the coordinator.
 
 use zephyrfs_client::ClientError;
-use zephyrfs_client::proxy::{ANY_NAME, FileKeys, find_first_files};
+use zephyrfs_client::proxy::{FileKeys, delete_files, find_first_files};
 use zephyrfs_proto::coordinator::FileRecord;
 use zephyrfs_proto::rest::{FileAction, FileChange, SoughtFile};
 
@@ -9,11 +9,27 @@ use super::{CallerFiles, Conditions, Digests, ids_and_hashes};
 use crate::failure::{Code, Failure, Result, found};
 
 /// A file to delete.
+#[derive(Clone)]
 pub(crate) struct Deletion {
     pub(crate) id: String,
     /// The folder that the caller is deleting as a whole.
     pub(crate) folder: Option<String>,
     pub(crate) conditions: Conditions,
+    /// Where versioning is on, leave a marker even if the file does not exist.
+    pub(crate) always_mark: bool,
+}
+
+/// Takes the changes that are due out of a list. The others were refused already, and keep their place among the results.
+fn split<T: Default>(changes: Vec<Result<FileChange>>) -> (Vec<FileChange>, Vec<Result<T>>) {
+    let mut due = Vec::new();
+    let mut results = Vec::new();
+    for change in changes {
+        results.push(change.map(|change| {
+            due.push(change);
+            T::default()
+        }));
+    }
+    (due, results)
 }
 
 impl CallerFiles {
@@ -50,11 +66,7 @@ impl CallerFiles {
 
     /// Makes changes in any order. Those that were refused already keep their place among the results.
     pub(crate) async fn change_all(&self, changes: Vec<Result<FileChange>>, names: &str) -> Vec<Result<()>> {
-        let mut results = Vec::new();
-        let mut due = Vec::new();
-        for change in changes {
-            results.push(change.map(|change| due.push(change)));
-        }
+        let (due, mut results) = split(changes);
         let outcomes = self
             .caller
             .change_files(due, names, &self.budgets().content)
@@ -80,15 +92,16 @@ impl CallerFiles {
             id,
             folder,
             conditions,
+            always_mark: false,
         };
-        self.delete_all(vec![Ok(deletion)]).await?.into_iter().collect()
+        let results = self.delete_all(vec![deletion]).await?;
+        results.into_iter().try_for_each(|result| result.map(drop))
     }
 
-    /// Like [`Self::change_all`], for deletions with conditions.
-    pub(crate) async fn delete_all(&self, deletions: Vec<Result<Deletion>>) -> Result<Vec<Result<()>>> {
+    /// Deletes files in any order. A result has the id of the marker that its deletion has left, if there is one.
+    pub(crate) async fn delete_all(&self, deletions: Vec<Deletion>) -> Result<Vec<Result<Option<String>>>> {
         let conditional = deletions
             .iter()
-            .flatten()
             .filter(|deletion| deletion.conditions.limits_writes());
         let ids: Vec<&str> = conditional.map(|deletion| deletion.id.as_str()).collect();
         let records = self.find_all(&ids).await?;
@@ -96,12 +109,13 @@ impl CallerFiles {
             .keys_of(&ids_and_hashes(records.iter().flatten().flatten()))
             .await?;
         let mut records = records.into_iter();
-        let change = |deletion: Result<Deletion>| {
+        let change = |deletion: Deletion| {
             let Deletion {
                 id,
                 folder,
                 conditions,
-            } = deletion?;
+                always_mark,
+            } = deletion;
             let replaces = if conditions.limits_writes() {
                 let record = records.next().transpose()?.flatten();
                 Some(Self::hash_to_delete(&id, record, &conditions, &keys)?)
@@ -111,11 +125,16 @@ impl CallerFiles {
             Ok(FileChange {
                 replaces,
                 folder,
+                always_mark,
                 ..FileChange::new(FileAction::Delete, id)
             })
         };
-        let changes = deletions.into_iter().map(change).collect();
-        Ok(self.change_all(changes, ANY_NAME).await)
+        let (due, mut results) = split(deletions.into_iter().map(change).collect());
+        let markers = delete_files(&self.api(), due).await;
+        for (result, marker) in results.iter_mut().filter(|result| result.is_ok()).zip(markers) {
+            *result = marker.map_err(Failure::from);
+        }
+        Ok(results)
     }
 
     /// Checks the conditions of a deletion. Returns the hash that the coordinator checks again when it takes effect.

@@ -10,7 +10,7 @@ use axum::http::HeaderMap;
 
 use crate::failure::{Code, Result};
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Conditions {
     if_match: Option<EtagList>,
     if_none_match: Option<EtagList>,
@@ -21,6 +21,7 @@ pub(crate) struct Conditions {
 }
 
 /// ETags separated by commas, or `*` for any.
+#[derive(Clone)]
 struct EtagList(String);
 
 impl EtagList {
@@ -79,7 +80,7 @@ impl Conditions {
     }
 
     /// Returns true if a write depends on the file that it replaces.
-    pub(super) const fn limits_writes(&self) -> bool {
+    pub(crate) const fn limits_writes(&self) -> bool {
         self.if_match.is_some() || self.if_none_match.is_some() || self.if_unmodified_since.is_some()
     }
 
@@ -107,7 +108,7 @@ impl Conditions {
     }
 
     /// Checks that a write may replace this version. `If-Modified-Since` does not apply to writes.
-    pub(super) fn check_write(&self, etag: &str, written_at: i64) -> Result<()> {
+    pub(crate) fn check_write(&self, etag: &str, written_at: i64) -> Result<()> {
         self.check_unchanged(etag, written_at)?;
         if let Some(protected_etags) = &self.if_none_match
             && protected_etags.contains(etag)

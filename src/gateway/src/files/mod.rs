@@ -16,6 +16,7 @@ pub(crate) mod ranges;
 #[cfg(test)]
 mod tests;
 mod upload;
+mod versions;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ pub(crate) use incoming::{Expected, Incoming, stream_of};
 pub(crate) use keys::ids_and_hashes;
 pub(crate) use object::{LargeFiles, Object, Revision};
 pub(crate) use upload::{StoredBody, WriteTarget, attributes_at};
+pub(crate) use versions::{OpenedVersion, VersionEntry, is_symbolic_link};
 
 /// Content in transit. It is complete only if it ends without an error.
 pub(crate) type ByteStream = BoxStream<'static, Result<Bytes>>;
@@ -116,9 +118,9 @@ impl CallerFiles {
         Ok(read.await?)
     }
 
-    pub(crate) async fn compose(&self, request: &ComposeFileRequest) -> Result<()> {
-        self.api().compose(request).await?;
-        Ok(())
+    /// Returns the id of the file's version; `None` without versioning.
+    pub(crate) async fn compose(&self, request: &ComposeFileRequest) -> Result<Option<String>> {
+        Ok(self.api().compose(request).await?.version_id)
     }
 
     pub(crate) async fn summary(&self, id: &str) -> Result<Option<FileSummary>> {

@@ -211,14 +211,15 @@ impl MultipartUpload {
         })
     }
 
-    /// Makes the file. One command creates it and ends the session. `ending` has its type, its metadata and the condition.
+    /// Makes the file. One command creates it and ends the session. `ending` has its type, its metadata, its lock and the
+    /// condition. Returns the id of the version; `None` without versioning.
     pub(crate) async fn complete(
         &self,
         session: &Object,
         parts: Vec<StoredPart>,
         digests: &Digests,
         ending: Ending,
-    ) -> Result<()> {
+    ) -> Result<Option<String>> {
         let key = session.layout.key();
         let runs = parts
             .chunk_by(|one, next| one.digests.size == next.digests.size)
@@ -249,6 +250,7 @@ impl MultipartUpload {
             copies: 1,
             content_type: ending.content_type,
             metadata,
+            new_version: ending.new_version,
             ..ComposeFileRequest::default()
         };
         self.files.compose(&file).await.map_err(end_if_key_is_refused)
@@ -328,7 +330,8 @@ impl MultipartUpload {
                 part,
                 ..ComposeFileRequest::default()
             })
-            .await
+            .await?;
+        Ok(())
     }
 
     async fn discard(&self, name: &str) -> Result<Option<()>> {

@@ -44,6 +44,8 @@ pub(crate) struct Object {
     pub(crate) record: FileRecord,
     pub(crate) layout: Arc<Layout>,
     pub(crate) digests: Digests,
+    /// The name with which it was opened as an earlier version; otherwise empty.
+    pub(crate) version: String,
     /// The budget for the list of chunks. Only a large file needs one.
     memory: Option<OwnedSemaphorePermit>,
 }
@@ -89,13 +91,20 @@ impl CallerFiles {
             Revision::At(moment) => api.file_version(id, FileVersion::At(moment)),
             Revision::Upload(upload) => api.file_version(id, FileVersion::Upload(upload)),
         };
-        self.load(lookup).await
+        let mut object = self.load(lookup).await?;
+        if let Revision::Version(version) = revision {
+            version.clone_into(&mut object.version);
+        }
+        Ok(Arc::new(object))
     }
 
     async fn open_current(&self, id: &str) -> Result<Arc<Object>> {
         // Such a reader cannot ask for the summary below, and must not fill the cache of users.
         if self.is_public() {
-            return self.load(Box::pin(self.caller.look_up_to_read(id))).await;
+            return self
+                .load(Box::pin(self.caller.look_up_to_read(id)))
+                .await
+                .map(Arc::new);
         }
         let large_files = &self.gateway.large_files;
         // The summary shows that the file is unchanged, and that this caller may see it.
@@ -103,6 +112,7 @@ impl CallerFiles {
             && let Some(now) = self.summary(id).await?
             && now.file_hash == known.record.file_hash
             && now.written_at == known.record.written_at
+            && now.object_version == known.record.object_version
         {
             return Ok(known);
         }
@@ -112,6 +122,7 @@ impl CallerFiles {
         } else {
             self.load(self.api().file_info(id)).await?
         };
+        let object = Arc::new(object);
         // New metadata within the same second would go unnoticed.
         let is_settled = object.record.written_at + 2 < asked_at;
         if object.memory.is_some() && is_settled {
@@ -123,15 +134,19 @@ impl CallerFiles {
     async fn load(
         &self,
         lookup: impl IntoFuture<Output = Result<GetFileInfoResponse, ClientError>>,
-    ) -> Result<Arc<Object>> {
+    ) -> Result<Object> {
         let Some(record) = self.look_up(lookup).await?.file_info else {
             return Code::InternalError.fail("the coordinator sent no file");
         };
-        self.object_of(record).await
+        self.check_record(record).await
     }
 
     /// Checks that a file can be read.
-    pub(crate) async fn object_of(&self, mut record: FileRecord) -> Result<Arc<Object>> {
+    pub(crate) async fn object_of(&self, record: FileRecord) -> Result<Arc<Object>> {
+        self.check_record(record).await.map(Arc::new)
+    }
+
+    async fn check_record(&self, mut record: FileRecord) -> Result<Object> {
         if record
             .attributes
             .as_ref()
@@ -146,12 +161,13 @@ impl CallerFiles {
             ..record.clone()
         };
         let layout = self.layout_of(with_chunks).await?;
-        Ok(Arc::new(Object {
+        Ok(Object {
             digests: Digests::of_record(&record, layout.key()),
             layout: Arc::new(layout),
             record,
+            version: String::new(),
             memory,
-        }))
+        })
     }
 
     /// Reserves memory for the description of a large file. Cached descriptions give way if that is necessary.

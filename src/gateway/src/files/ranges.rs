@@ -73,7 +73,7 @@ pub(super) fn to_read(headers: &HeaderMap, size: u64, etag: &str) -> Result<Opti
     let range = spec.within(size);
     if range.is_empty() {
         let mut failure = Code::InvalidRange.with(format!("the file has only {size} bytes"));
-        failure.header = Some(("content-range", format!("bytes */{size}")));
+        failure.headers.push(("content-range", format!("bytes */{size}")));
         return Err(failure);
     }
     Ok(Some(range))

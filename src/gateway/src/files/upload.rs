@@ -3,10 +3,9 @@
 use zephyrfs_client::ClientError;
 use zephyrfs_client::proxy::{
     Budget, Condition, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StreamSource, StreamTarget,
-    StreamWriter,
 };
 use zephyrfs_client::{EncryptionKey, Outcome};
-use zephyrfs_proto::coordinator::{FileAttributes, WriteRules};
+use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits, WriteRules};
 use zephyrfs_runtime::panics::isolate;
 
 use super::{CallerFiles, Digests, Incoming};
@@ -65,6 +64,8 @@ pub(crate) struct StoredBody {
     pub(crate) digests: Digests,
     pub(crate) outcome: Outcome,
     pub(crate) is_encrypted: bool,
+    /// `None` without versioning.
+    pub(crate) version_id: Option<String>,
 }
 
 /// A body as the source of a stream.
@@ -78,8 +79,8 @@ struct BodySource {
     digests: Option<Digests>,
 }
 
-fn max_size(writer: &StreamWriter) -> u64 {
-    writer.limits().max_file_size.unsigned_abs().min(MAX_BODY_FILE)
+fn max_size(limits: &UploadLimits) -> u64 {
+    limits.max_file_size.unsigned_abs().min(MAX_BODY_FILE)
 }
 
 fn check_size(size: u64, max: u64) -> Result<()> {
@@ -137,6 +138,11 @@ impl CallerFiles {
 
     /// Has the coordinator apply rules to an id whose content comes with other requests. Returns the size that the file may have.
     pub(crate) async fn check_target(&self, id: &str, rules: WriteRules) -> Result<u64> {
+        Ok(max_size(&self.limits_of_target(id, rules).await?))
+    }
+
+    /// Like [`Self::check_target`], with all limits.
+    pub(crate) async fn limits_of_target(&self, id: &str, rules: WriteRules) -> Result<UploadLimits> {
         let target = StreamTarget {
             id: id.to_owned(),
             rules,
@@ -144,7 +150,7 @@ impl CallerFiles {
         };
         let writer = self.caller.writer(target, &self.gateway.budgets.content)?;
         self.look_up(Box::pin(writer.check())).await?;
-        Ok(max_size(&writer))
+        Ok(writer.limits())
     }
 
     /// Stores a file or a part. An empty file whose id ends with a slash is a folder.
@@ -187,12 +193,12 @@ impl CallerFiles {
         if !incoming.arrives_at_once(budget).await {
             writer.check().await.map_err(Failure::of_transfer)?;
         }
-        check_size(declared_size.unwrap_or(0), max_size(&writer))?;
+        check_size(declared_size.unwrap_or(0), max_size(&writer.limits()))?;
 
         let mut source = BodySource {
             incoming,
             budget: budget.clone(),
-            max_size: max_size(&writer),
+            max_size: max_size(&writer.limits()),
             ending,
             digests: None,
         };
@@ -200,15 +206,16 @@ impl CallerFiles {
         let stored = writer.store(&mut source, Schedule::Body { offset }, count).await;
         if stored.is_err() {
             // The limits may have come only with the refusal.
-            check_size(declared_size.unwrap_or(0), max_size(&writer))?;
+            check_size(declared_size.unwrap_or(0), max_size(&writer.limits()))?;
         }
-        let outcome = stored?.outcome;
+        let stored = stored?;
         let Some(digests) = source.digests else {
             return Err(Failure::internal("the body was stored without its digests"));
         };
         Ok(StoredBody {
             digests,
-            outcome,
+            outcome: stored.outcome,
+            version_id: stored.version_id,
             is_encrypted: writer.key().is_some(),
         })
     }

@@ -24,7 +24,7 @@ impl Call {
                 NAMES.join(", ")
             ));
         }
-        let object = self.open(&self.bucket, &self.key).await?;
+        let object = self.open_named().await?;
         let digests = &object.digests;
         let mut xml = Xml::default();
         for name in NAMES.into_iter().filter(|name| wanted.contains(name)) {
@@ -46,6 +46,7 @@ impl Call {
         }
         let mut response = self.answer("GetObjectAttributesResponse", xml).await?;
         set(response.headers_mut(), "last-modified", &last_modified(&object))?;
+        self.name_version(response.headers_mut(), &object)?;
         Ok(response)
     }
 

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
 use zephyrfs_client::api::FolderQuery;
 use zephyrfs_client::proxy::Ending;
+use zephyrfs_proto::rest::VersionQuery;
 
 use super::address::lacks_bucket;
 use super::call::{Call, DEFAULT_REGION, id_of};
@@ -119,6 +120,7 @@ impl Call {
         self.document::<Configuration>(body, self.checksum()?).await?;
         if exists {
             self.check_repeated_acl().await?;
+            self.enable_stated_locks(true).await?;
         } else {
             if !is_valid_name(&self.bucket) {
                 return Code::InvalidBucketName.fail(
@@ -127,9 +129,26 @@ impl Call {
             }
             // A policy outlives the bucket that had this name before.
             self.check_canned_acl(self.files.gateway.has_own_key()).await?;
+            // The policy comes first, so that a refusal leaves no bucket without locks.
+            self.enable_stated_locks(false).await?;
             self.create_entry().await?;
         }
         Ok([("location", self.request.uri.path())].into_response())
+    }
+
+    async fn require_no_versions(&self) -> Result<()> {
+        let query = VersionQuery {
+            prefix: self.id(),
+            after_file: self.id(),
+            ..VersionQuery::default()
+        };
+        match self.files.list_versions(query, 1, |_| true).await?.first() {
+            Some(entry) => Code::BucketNotEmpty.fail(format!(
+                "the bucket still has versions or delete markers of {}; delete them by their ids, or with `coordinator file purge`",
+                entry.id()
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Removes only the entry, so a file that arrives meanwhile survives.
@@ -141,6 +160,8 @@ impl Call {
                 file.file_id
             ));
         }
+        self.require_no_versions().await?;
+        self.remove_versioning().await?;
         // They would delete the objects of the next bucket with this name.
         self.remove_expiry().await?;
         found(self.files.delete(self.id(), None, Conditions::default()).await)?;

@@ -245,6 +245,11 @@ impl Call {
         text(&self.request.headers, name)
     }
 
+    pub(super) fn is_true(&self, header: &str) -> bool {
+        self.header(header)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
     pub(super) fn parameter(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str)
     }

@@ -15,6 +15,8 @@ use super::call::Call;
 use super::encryption::with_encryption;
 use super::multipart::{CHECKSUM, CHECKSUM_TYPE, WANTS_PUBLIC, algorithm_of};
 use super::settings::{MAX_METADATA, size_of_metadata};
+use super::versions::locks::{SESSION_LOCK, lock_of_session};
+use super::versions::{stored_id, with_new_version};
 use crate::failure::{Code, Result};
 use crate::files::multipart::{MAX_PARTS, MultipartUpload, PART_SIZES, StoredPart, joined_etag};
 use crate::files::{Algorithm, Checksum, Digests, Object};
@@ -49,6 +51,13 @@ struct NamedPart {
     sha1: Option<String>,
     #[serde(rename = "ChecksumSHA256")]
     sha256: Option<String>,
+}
+
+/// The file that an upload has become.
+struct Completed {
+    digests: Digests,
+    is_encrypted: bool,
+    version_id: Option<String>,
 }
 
 impl NamedPart {
@@ -147,7 +156,11 @@ impl Call {
             return Code::InvalidPartOrder.fail("the parts must have ascending numbers");
         }
         let etag = joined_etag(named.iter().map(NamedPart::etag));
-        let (digests, is_encrypted) = match self.complete(&upload, &named, etag.clone()).await {
+        let Completed {
+            digests,
+            is_encrypted,
+            version_id,
+        } = match self.complete(&upload, &named, etag.clone()).await {
             // An earlier attempt may have succeeded, and its response was lost.
             Err(failure)
                 if matches!(
@@ -160,7 +173,11 @@ impl Call {
                     .await?
                     .filter(|file| file.digests.etag == etag)
                 {
-                    Some(file) => (file.digests.clone(), file.is_encrypted()),
+                    Some(file) => Completed {
+                        digests: file.digests.clone(),
+                        is_encrypted: file.is_encrypted(),
+                        version_id: stored_id(&file).map(str::to_owned),
+                    },
                     // An abort explains all of these failures.
                     None => return upload.open(&upload.session).await.and(Err(failure)),
                 }
@@ -174,30 +191,37 @@ impl Call {
             .digests(&digests)
             .optional("ChecksumType", digests.checksum.as_ref().map(Checksum::kind));
         let response = self.answer("CompleteMultipartUploadResult", result).await?;
-        Ok(with_encryption(response, is_encrypted))
+        with_new_version(with_encryption(response, is_encrypted), version_id.as_deref())
     }
 
-    /// Returns the digests of the file, and true if it is encrypted.
     async fn complete(
         &self,
         upload: &MultipartUpload,
         named: &[NamedPart],
         etag: String,
-    ) -> Result<(Digests, bool)> {
+    ) -> Result<Completed> {
         let session = upload.resume().await?;
         self.check_session_encryption(&session)?;
         let parts = upload.select(&session, named).await?;
         let digests = self.digests_of(&session, &parts, etag)?;
         let mut metadata = session.record.metadata.clone();
-        metadata.retain(|name, _| ![CHECKSUM, CHECKSUM_TYPE, WANTS_PUBLIC].contains(&name.as_str()));
+        metadata.retain(|name, _| {
+            ![CHECKSUM, CHECKSUM_TYPE, SESSION_LOCK, WANTS_PUBLIC].contains(&name.as_str())
+        });
+        let (condition, new_version) = self.check_write(lock_of_session(&session)?).await?;
         let ending = Ending {
-            condition: self.check_write().await?,
+            condition,
+            new_version,
             content_type: session.record.content_type.clone(),
             metadata,
             ..Ending::default()
         };
-        upload.complete(&session, parts, &digests, ending).await?;
-        Ok((digests, session.is_encrypted()))
+        let version_id = upload.complete(&session, parts, &digests, ending).await?;
+        Ok(Completed {
+            digests,
+            is_encrypted: session.is_encrypted(),
+            version_id,
+        })
     }
 
     /// Returns the digests of the whole file, if they match the request.

@@ -7,17 +7,19 @@ use std::sync::Arc;
 use axum::response::Response;
 use zephyrfs_client::Cause;
 use zephyrfs_client::proxy::Ending;
-use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource};
+use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource, NewVersion};
 
 use super::address::split;
 use super::call::Call;
 use super::encryption::{ENCRYPTION, with_encryption};
 use super::tags::Tags;
+use super::versions::{checked_id, stored_id, with_new_version};
 use super::xml::Xml;
 use crate::failure::{Code, Result};
 use crate::files::multipart::{ORIGIN, PART_SIZES};
 use crate::files::{
     Algorithm, Conditions, DIGESTS, Digests, Expected, Incoming, Object, WriteTarget, check_size, describe,
+    set,
 };
 
 pub(super) const COPY_SOURCE: &str = "x-amz-copy-source";
@@ -25,20 +27,38 @@ pub(super) const COPY_SOURCE: &str = "x-amz-copy-source";
 /// The values of the metadata that describe the content, and so cannot be replaced.
 const COMPUTED: [&str; 2] = [DIGESTS, PART_SIZES];
 
+/// Names the version that was copied.
+pub(super) fn with_source_version(mut response: Response, source: &Object) -> Result<Response> {
+    if let Some(id) = stored_id(source) {
+        set(response.headers_mut(), "x-amz-copy-source-version-id", id)?;
+    }
+    Ok(response)
+}
+
 impl Call {
+    /// Returns the path of the source, and the id of its version if it names one.
+    fn stated_source(&self) -> Result<(&str, Option<&str>)> {
+        let source = self.header(COPY_SOURCE).unwrap_or_default();
+        match source.split_once("?versionId=") {
+            Some((path, version_id)) => Ok((path, Some(checked_id(version_id)?))),
+            None => Ok((source, None)),
+        }
+    }
+
     /// Returns the object to copy, if it meets the conditions.
     pub(super) async fn source(&self) -> Result<Arc<Object>> {
-        let path = self.header(COPY_SOURCE).unwrap_or_default();
-        let (path, version) = path.split_once("?versionId=").unwrap_or((path, "null"));
-        if version != "null" {
-            return Code::NotImplemented.fail("buckets have no versions");
-        }
+        let (path, version_id) = self.stated_source()?;
         // Unlike in the path of a request, S3 reads a plus as a space here.
         let (bucket, key) = split(&path.replace('+', " "))?;
         if key.is_empty() {
             return Code::InvalidArgument.fail("the source must be BUCKET/KEY");
         }
-        let source = self.open(&bucket, &key).await?;
+        let source = match self.open_version(&bucket, &key, version_id).await {
+            Err(failure) if failure.code == Code::MethodNotAllowed => {
+                return Code::InvalidRequest.fail("the source of a copy cannot be a delete marker");
+            }
+            source => source?,
+        };
         let is_wanted = Conditions::of(&self.request.headers, "x-amz-copy-source-")
             .check_read(&source.digests.etag, source.record.written_at)?;
         if is_wanted {
@@ -105,13 +125,16 @@ impl Call {
             .map(Algorithm::named)
             .transpose()?;
         let wants_encryption = self.header(ENCRYPTION).is_some();
-        if self.id() == source.record.file_id && described.is_none() && wanted.is_none() && !wants_encryption
-        {
+        let lock = self.stated_lock().await?;
+        let (_, named_version) = self.stated_source()?;
+        let changes_object = described.is_some() || wanted.is_some() || wants_encryption;
+        let makes_version = named_version.is_some() || lock != NewVersion::default();
+        if self.id() == source.record.file_id && !changes_object && !makes_version {
             return Code::InvalidRequest.fail("a copy to the same key must replace the metadata");
         }
 
         self.check_encryption().await?;
-        let condition = self.check_write().await?;
+        let (condition, new_version) = self.check_write(lock).await?;
         let has_own_key = self.files.gateway.has_own_key();
         let is_encrypted_as_new = if has_own_key {
             source.has_own_key()
@@ -125,11 +148,21 @@ impl Call {
             let copy = ComposeFileRequest {
                 file_id: self.id(),
                 replaces: condition.clone().into_field(),
+                new_version: new_version.clone(),
                 allow_weaker_policy: self.wants_public()?,
                 ..composition(&source, described.clone())
             };
             match self.files.compose(&copy).await {
-                Ok(()) => return self.confirm_copy(&source.digests, source.is_encrypted()).await,
+                Ok(version_id) => {
+                    return self
+                        .confirm_copy(
+                            &source,
+                            &source.digests,
+                            source.is_encrypted(),
+                            version_id.as_deref(),
+                        )
+                        .await;
+                }
                 // The readers of this bucket must not need the key of another one.
                 Err(failure) if failure.cause == Some(Cause::OtherFolderKey) => {}
                 Err(failure) => return Err(failure),
@@ -139,6 +172,7 @@ impl Call {
         self.check_copy_access(&source, has_own_key).await?;
         let mut ending = Ending {
             condition,
+            new_version,
             replaces_attributes: source.record.attributes.is_some(),
             ..described.unwrap_or_else(|| chosen_values(&source))
         };
@@ -163,7 +197,13 @@ impl Call {
         } else {
             &stored.digests
         };
-        self.confirm_copy(digests, stored.is_encrypted).await
+        self.confirm_copy(
+            &source,
+            digests,
+            stored.is_encrypted,
+            stored.version_id.as_deref(),
+        )
+        .await
     }
 
     /// Checks that a copy is public exactly if the request means it to be.
@@ -175,12 +215,19 @@ impl Call {
         self.check_exposure(source, copy_has_own_key).await
     }
 
-    async fn confirm_copy(&self, digests: &Digests, is_encrypted: bool) -> Result<Response> {
+    async fn confirm_copy(
+        &self,
+        source: &Object,
+        digests: &Digests,
+        is_encrypted: bool,
+        version_id: Option<&str>,
+    ) -> Result<Response> {
         let result = Xml::default()
             .digests(digests)
             .time("LastModified", chrono::Utc::now().timestamp());
         let response = self.answer("CopyObjectResult", result).await?;
-        Ok(with_encryption(response, is_encrypted))
+        let response = with_source_version(with_encryption(response, is_encrypted), source)?;
+        with_new_version(response, version_id)
     }
 }
 
@@ -201,6 +248,7 @@ fn composition(source: &Object, described: Option<Ending>) -> ComposeFileRequest
     let mut copy = ComposeFileRequest {
         sources: vec![FileSource {
             file_id: record.file_id.clone(),
+            version: source.version.clone(),
             file_hash: Some(record.file_hash.clone()),
             ..FileSource::default()
         }],

@@ -5,10 +5,13 @@
 //! gateway would take `PUT /bucket/key?acl` for an upload. So writes refuse those, and only reads ignore them.
 
 use axum::http::Method;
+use zephyrfs_proto::rest::NULL_VERSION;
 
 use super::call::Call;
 use super::encryption::AES256;
 use super::old_signature::is_part_of_link;
+use super::versions::LOCK_ENABLED;
+use super::versions::locks::LOCK_HEADERS;
 use crate::failure::{Code, Result};
 use crate::files::Algorithm;
 
@@ -98,18 +101,42 @@ pub(super) fn resource_of(call: &Call) -> Result<&str> {
         check_header(name.as_str(), value.as_bytes())?;
     }
     let mut resource = "";
-    for (name, value) in &call.query {
+    for name in call.query.keys() {
         let is_supported = match name.as_str() {
             _ if RESOURCES.contains(&name.as_str()) => std::mem::replace(&mut resource, name).is_empty(),
-            // `null` is the only version in a bucket without versioning.
-            "versionId" => value == "null",
+            "versionId" => true,
             _ => is_read || is_argument(name),
         };
         if !is_supported {
             return Code::NotImplemented.fail(format!("the parameter {name} is not supported here"));
         }
     }
+    check_versions_and_locks(call, resource)?;
     Ok(resource)
+}
+
+/// Refuses a version or a lock in an operation that would ignore it.
+fn check_versions_and_locks(call: &Call, resource: &str) -> Result<()> {
+    let operation = (call.request.method.as_str(), resource);
+    let is_object = !call.key.is_empty();
+    let takes_version = matches!(
+        operation,
+        ("GET" | "HEAD" | "DELETE", "") | (_, "attributes" | "legal-hold" | "retention" | "tagging")
+    );
+    // Clients name `null` wherever they have it from a list.
+    let names_version = call.parameter("versionId").is_some_and(|id| id != NULL_VERSION);
+    if names_version && !(is_object && takes_version) {
+        return Code::NotImplemented.fail("the parameter versionId is not supported here");
+    }
+    let takes_lock = is_object && matches!(operation, ("PUT", "") | ("POST", "uploads"));
+    if !takes_lock && LOCK_HEADERS.iter().any(|name| call.header(name).is_some()) {
+        return Code::NotImplemented
+            .fail("only a request that creates an object or an upload can have the headers of a lock");
+    }
+    if call.is_true(LOCK_ENABLED) && (is_object || operation != ("PUT", "")) {
+        return Code::NotImplemented.fail(format!("only the creation of a bucket takes {LOCK_ENABLED}"));
+    }
+    Ok(())
 }
 
 /// Checks a header, or a field of a form. Some pass only with the values that describe what the gateway does anyway.
@@ -124,7 +151,8 @@ pub(super) fn check_header(header: &str, value: &[u8]) -> Result<()> {
     };
     let is_supported = match name {
         "server-side-encryption" => value == AES256.as_bytes(),
-        "server-side-encryption-bucket-key-enabled" | "bucket-object-lock-enabled" => is_one_of(&["false"]),
+        "server-side-encryption-bucket-key-enabled" => is_one_of(&["false"]),
+        "bucket-object-lock-enabled" => is_one_of(&["false", "true"]),
         "acl" => is_one_of(&["", "private", "public-read", "bucket-owner-full-control"]),
         "metadata-directive" | "tagging-directive" => is_one_of(&["COPY", "REPLACE"]),
         "object-ownership" => is_one_of(&["BucketOwnerEnforced"]),
@@ -137,7 +165,7 @@ pub(super) fn check_header(header: &str, value: &[u8]) -> Result<()> {
         | "copy-source-if-modified-since"
         | "copy-source-if-none-match"
         | "copy-source-if-unmodified-since" => true,
-        _ if name.starts_with("meta-") => true,
+        _ if name.starts_with("meta-") || LOCK_HEADERS.contains(&header) => true,
         _ if name.starts_with("checksum-") => Algorithm::ALL.iter().any(|known| known.header() == header),
         _ => !REFUSED_FAMILIES.iter().any(|family| header.contains(family)),
     };

@@ -1,4 +1,4 @@
-//! Lists of objects, in their three formats.
+//! Lists of objects, in their two formats.
 
 use std::ffi::OsStr;
 
@@ -12,8 +12,7 @@ use zephyrfs_proto::coordinator::FileSummary;
 use super::call::{Call, id_of, key_of};
 use super::xml::Xml;
 use crate::failure::{Code, Result};
-use crate::files::Digests;
-use crate::files::PATH;
+use crate::files::{Digests, PATH, is_symbolic_link};
 
 pub(super) const MAX_PAGE: usize = 1_000;
 
@@ -105,26 +104,13 @@ impl Call {
 
     pub(super) async fn list_objects(&self) -> Result<Response> {
         let given = |name| self.parameter(name).unwrap_or_default();
-        let has_versions = self.parameter("versions").is_some();
         let has_tokens = given("list-type") == "2";
-        let marker = given(if has_versions {
-            "key-marker"
-        } else if has_tokens {
-            "start-after"
-        } else {
-            "marker"
-        });
+        let marker = given(if has_tokens { "start-after" } else { "marker" });
         let prefix = given("prefix");
         let delimiter = given("delimiter");
         let limit = self.page_size("max-keys")?;
         // A client would copy a symbolic link as an empty file.
-        let is_object = |entry: &ListEntry| {
-            entry
-                .file
-                .as_ref()
-                .and_then(|file| file.attributes.as_ref())
-                .is_none_or(|attributes| attributes.kind != "link")
-        };
+        let is_object = |entry: &ListEntry| !entry.file.as_ref().is_some_and(is_symbolic_link);
         let query = FolderQuery {
             prefix: &id_of(&self.bucket, prefix),
             delimiter: &escape(OsStr::new(delimiter)),
@@ -143,7 +129,7 @@ impl Call {
                 Some(self.encoded(text))
             }
         };
-        let prefix = if has_tokens || has_versions || self.encoding().is_none() {
+        let prefix = if has_tokens || self.encoding().is_none() {
             self.encoded(prefix)
         } else {
             // Only some clients decode this field of the first format, so it escapes only what decoding would change.
@@ -156,11 +142,7 @@ impl Call {
             .text("MaxKeys", limit)
             .optional("EncodingType", self.encoding())
             .text("IsTruncated", last.is_some());
-        xml = if has_versions {
-            xml.text("KeyMarker", self.encoded(marker))
-                .optional("NextKeyMarker", last.as_deref().map(key))
-                .optional("NextVersionIdMarker", last.map(|_| "null"))
-        } else if has_tokens {
+        xml = if has_tokens {
             xml.text("KeyCount", entries.len())
                 .optional("StartAfter", unless_empty(marker))
                 .optional("ContinuationToken", self.parameter("continuation-token"))
@@ -183,24 +165,14 @@ impl Call {
                 .text("ETag", digests.quoted())
                 .text("Size", file.file_size)
                 .text("StorageClass", "STANDARD");
-            let xml = if has_versions {
-                xml.text("VersionId", "null").text("IsLatest", true)
-            } else {
-                xml
-            };
             if has_tokens && given("fetch-owner") != "true" {
                 xml
             } else {
                 xml.owner("Owner")
             }
         };
-        let (root, item) = if has_versions {
-            ("ListVersionsResult", "Version")
-        } else {
-            ("ListBucketResult", "Contents")
-        };
         xml = xml.groups(
-            item,
+            "Contents",
             entries.iter().filter_map(|entry| entry.file.as_ref()).map(object),
         );
         xml = xml.groups(
@@ -210,6 +182,6 @@ impl Call {
                 .filter(|entry| entry.file.is_none())
                 .map(|entry| Xml::default().text("Prefix", key(&entry.id))),
         );
-        self.answer(root, xml).await
+        self.answer("ListBucketResult", xml).await
     }
 }

@@ -9,6 +9,7 @@ mod chunked;
 mod completion;
 mod copy;
 mod cors;
+mod deletions;
 mod encryption;
 mod features;
 mod form;
@@ -22,6 +23,7 @@ mod signature;
 mod tags;
 #[cfg(test)]
 mod tests;
+mod versions;
 mod xml;
 
 use std::sync::Arc;
@@ -123,7 +125,9 @@ async fn read_public(gateway: &Arc<Gateway>, request: Parts) -> Result<Response>
     let call = Call::public(gateway, request)?;
     // Anyone could otherwise make a link that shows an object as another type.
     let sets_headers = call.query.keys().any(|name| name.starts_with("response-"));
-    if call.key.is_empty() || sets_headers || !features::resource_of(&call)?.is_empty() {
+    // Only the current file is public.
+    let names_version = call.parameter("versionId").is_some();
+    if call.key.is_empty() || sets_headers || names_version || !features::resource_of(&call)?.is_empty() {
         return Err(unsigned());
     }
     call.get_object().await.map_err(|failure| match failure.code {
@@ -139,7 +143,12 @@ fn bucket_operation<'c>(call: &'c Call, resource: &'c str, body: Body) -> Result
         ("PUT", "") => call.create_bucket(body).boxed(),
         ("DELETE", "") => call.delete_bucket().boxed(),
         ("HEAD", "") | ("GET", "location") => call.locate_bucket().boxed(),
-        ("GET", "" | "versions") => call.list_objects().boxed(),
+        ("GET", "") => call.list_objects().boxed(),
+        ("GET", "versions") => call.list_versions().boxed(),
+        ("GET", "versioning") => call.get_versioning().boxed(),
+        ("PUT", "versioning") => call.put_versioning(body).boxed(),
+        ("GET", "object-lock") => call.get_lock_configuration().boxed(),
+        ("PUT", "object-lock") => call.put_lock_configuration(body).boxed(),
         ("GET", "uploads") => call.list_uploads().boxed(),
         ("POST", "delete") => call.delete_objects(body).boxed(),
         ("GET", "acl") => call.get_acl().boxed(),
@@ -180,7 +189,10 @@ fn object_operation<'c>(call: &'c Call, resource: &str, body: Body) -> Result<Op
         ("GET", "acl") => call.get_acl().boxed(),
         ("PUT", "acl") => call.put_acl(body).boxed(),
         ("GET", "attributes") => call.get_attributes().boxed(),
-        ("GET", "legal-hold" | "retention") => call.get_lock().boxed(),
+        ("GET", "legal-hold") => call.get_legal_hold().boxed(),
+        ("PUT", "legal-hold") => call.put_legal_hold(body).boxed(),
+        ("GET", "retention") => call.get_retention().boxed(),
+        ("PUT", "retention") => call.put_retention(body).boxed(),
         ("GET", "tagging") => call.get_tags().boxed(),
         ("PUT", "tagging") => call.put_tags(body).boxed(),
         ("DELETE", "tagging") => call.delete_tags().boxed(),

@@ -1,17 +1,20 @@
 //! The operations of S3 for multipart uploads, except their [completion](super::completion).
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use zephyrfs_client::proxy::MAX_BODY_FILE;
-use zephyrfs_proto::coordinator::UploadSummary;
+use zephyrfs_proto::coordinator::{NewVersion, UploadSummary};
 
 use super::call::{Call, id_of, key_of};
-use super::copy::COPY_SOURCE;
+use super::copy::{COPY_SOURCE, with_source_version};
 use super::encryption::with_encryption;
 use super::objects::headers_of;
+use super::versions::locks::SESSION_LOCK;
 use super::xml::Xml;
-use crate::failure::{Code, Result};
+use crate::failure::{Code, Failure, Result};
 use crate::files::multipart::{MAX_PARTS, MultipartUpload, PART, session_id};
 use crate::files::{Algorithm, Digests, Incoming, Object, ranges, set};
 
@@ -76,6 +79,11 @@ impl Call {
             }
         }
         self.require_bucket(&self.bucket).await?;
+        let lock = self.stated_lock().await?;
+        if lock != NewVersion::default() {
+            let text = serde_json::to_string(&lock).map_err(Failure::internal)?;
+            ending.metadata.insert(SESSION_LOCK.to_owned(), text);
+        }
         self.check_encryption().await?;
         self.check_canned_acl(self.files.gateway.has_own_key()).await?;
         if self.wants_public()? {
@@ -99,8 +107,9 @@ impl Call {
         let session = upload.resume().await?;
         self.check_session_encryption(&session)?;
         let algorithm = algorithm_of(&session)?;
-        let (size, content) = if is_copy {
-            self.copied_part(&session, algorithm).await?
+        let source = if is_copy { Some(self.source().await?) } else { None };
+        let (size, content) = if let Some(source) = &source {
+            self.copied_part(source, &session, algorithm).await?
         } else {
             (
                 self.size(&body)?.unwrap_or(0),
@@ -114,11 +123,11 @@ impl Call {
         }
         let offset = size * (number as u64 - 1);
         let digests = upload.store_part(&session, number, offset, content).await?;
-        let response = if is_copy {
+        let response = if let Some(source) = &source {
             let result = Xml::default()
                 .digests(&digests)
                 .time("LastModified", chrono::Utc::now().timestamp());
-            self.answer("CopyPartResult", result).await?
+            with_source_version(self.answer("CopyPartResult", result).await?, source)?
         } else {
             headers_of(&digests)?.into_response()
         };
@@ -126,16 +135,17 @@ impl Call {
     }
 
     /// The content passes through the gateway, because the part needs its MD5 hash.
-    async fn copied_part(&self, session: &Object, algorithm: Option<Algorithm>) -> Result<(u64, Incoming)> {
-        let source = self.source().await?;
+    async fn copied_part(
+        &self,
+        source: &Arc<Object>,
+        session: &Object,
+        algorithm: Option<Algorithm>,
+    ) -> Result<(u64, Incoming)> {
         if !session.record.metadata.contains_key(WANTS_PUBLIC) {
-            self.check_exposure(&source, session.has_own_key()).await?;
+            self.check_exposure(source, session.has_own_key()).await?;
         }
         let range = ranges::to_copy(&self.request.headers, source.digests.size)?;
-        Ok((
-            range.end - range.start,
-            self.content_of(&source, range, algorithm),
-        ))
+        Ok((range.end - range.start, self.content_of(source, range, algorithm)))
     }
 
     pub(super) async fn abort_upload(&self) -> Result<Response> {

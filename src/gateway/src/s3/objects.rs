@@ -1,4 +1,4 @@
-//! Reads, writes and deletes objects.
+//! Reads and writes objects.
 
 #[cfg(test)]
 mod tests;
@@ -8,38 +8,21 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use serde::Deserialize;
-use zephyrfs_client::proxy::{Condition, Ending};
-use zephyrfs_proto::coordinator::WriteRules;
+use zephyrfs_client::proxy::{Condition, Ending, version_field};
+use zephyrfs_proto::coordinator::{NewVersion, WriteRules};
 
 use super::buckets::no_bucket;
 use super::call::{Call, id_of};
 use super::completion::part_of;
 use super::encryption::with_encryption;
-use super::listing::MAX_PAGE;
 use super::tags::Tags;
-use super::xml::Xml;
-use crate::failure::{Code, Result, found};
+use super::versions::locks::describe_lock;
+use super::versions::with_new_version;
+use crate::failure::{Code, Result};
 use crate::files::{
-    self, CONTENT_HEADERS, Conditions, Digests, Incoming, Object, Revision, StoredBody, WriteTarget,
+    CONTENT_HEADERS, CallerFiles, Conditions, Digests, Incoming, Object, Revision, StoredBody, WriteTarget,
     check_size, describe, set,
 };
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Deletions {
-    object: Vec<Deletion>,
-    #[serde(default)]
-    quiet: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase", deny_unknown_fields)]
-struct Deletion {
-    key: String,
-    version_id: Option<String>,
-    e_tag: Option<String>,
-}
 
 pub(super) fn headers_of(digests: &Digests) -> Result<HeaderMap> {
     let mut headers = HeaderMap::new();
@@ -78,7 +61,7 @@ impl Call {
     }
 
     /// Reports a missing bucket instead of a missing object. A stranger must not learn which buckets exist.
-    async fn blame_bucket<T>(&self, bucket: &str, opened: Result<T>) -> Result<T> {
+    pub(super) async fn blame_bucket<T>(&self, bucket: &str, opened: Result<T>) -> Result<T> {
         let is_missing = opened
             .as_ref()
             .is_err_and(|failure| failure.code == Code::NoSuchKey);
@@ -88,16 +71,33 @@ impl Call {
         opened
     }
 
-    /// Checks the target and the conditions of a write; see [`crate::files::CallerFiles::write_condition`].
-    pub(super) async fn check_write(&self) -> Result<Condition> {
-        self.files.check_target(&self.id(), self.files.rules("")).await?;
+    /// Checks the target and the conditions of a composition. Returns its [condition](CallerFiles::write_condition) and its field
+    /// `new_version`.
+    pub(super) async fn check_write(&self, lock: NewVersion) -> Result<(Condition, Option<NewVersion>)> {
+        let limits = self
+            .files
+            .limits_of_target(&self.id(), self.files.rules(""))
+            .await?;
         let conditions = Conditions::of(&self.request.headers, "");
-        self.files.write_condition(&self.id(), &conditions).await
+        let condition = self.files.write_condition(&self.id(), &conditions).await?;
+        Ok((condition, version_field(Some(lock), &limits)))
+    }
+
+    /// Opens the object of a read. Also returns the rights with which it can be read.
+    async fn open_to_read(&self) -> Result<(CallerFiles, Arc<Object>)> {
+        if self.version_id()?.is_some() {
+            return Ok((self.files.clone(), self.open_named().await?));
+        }
+        match self.files.open_own_or_public(&self.id(), &self.request).await {
+            Err(failure) if failure.code == Code::NoSuchKey && !self.files.is_public() => {
+                Err(Box::pin(self.explain_missing(failure)).await?)
+            }
+            opened => opened,
+        }
     }
 
     pub(super) async fn get_object(&self) -> Result<Response> {
-        let opened = self.files.open_own_or_public(&self.id(), &self.request).await;
-        let (files, object) = self.blame_bucket(&self.bucket, opened).await?;
+        let (files, object) = self.open_to_read().await?;
         let part_number = self.number("partNumber")?;
         let (part, count) = part_number
             .map(|number| part_of(&object, number))
@@ -122,6 +122,10 @@ impl Call {
         if tags > 0 {
             set(response.headers_mut(), "x-amz-tagging-count", &tags.to_string())?;
         }
+        if !files.is_public() {
+            self.name_version(response.headers_mut(), &object)?;
+            describe_lock(response.headers_mut(), &object)?;
+        }
         Ok(with_encryption(response, object.is_encrypted()))
     }
 
@@ -137,11 +141,15 @@ impl Call {
         let content = self.content(body, self.checksum()?, None)?;
         let stored = self.store_object(content).await?;
         let response = headers_of(&stored.digests)?.into_response();
-        Ok(with_encryption(response, stored.is_encrypted))
+        with_new_version(
+            with_encryption(response, stored.is_encrypted),
+            stored.version_id.as_deref(),
+        )
     }
 
     pub(super) async fn store_object(&self, content: Incoming) -> Result<StoredBody> {
         let mut ending = self.describe()?;
+        ending.new_version = Some(self.stated_lock().await?);
         self.check_encryption().await?;
         self.check_canned_acl(self.files.gateway.has_own_key()).await?;
         let conditions = Conditions::of(&self.request.headers, "");
@@ -158,57 +166,5 @@ impl Call {
             Err(failure) if failure.code == Code::NoSuchBucket => Err(no_bucket(&self.bucket)),
             stored => stored,
         }
-    }
-
-    pub(super) async fn delete_object(&self) -> Result<Response> {
-        let conditions = Conditions::of(&self.request.headers, "");
-        let deleted = found(self.files.delete(self.id(), None, conditions).await)?;
-        if deleted.is_none() {
-            self.require_bucket(&self.bucket).await?;
-        } else {
-            self.keep_bucket().await?;
-        }
-        Ok(StatusCode::NO_CONTENT.into_response())
-    }
-
-    pub(super) async fn delete_objects(&self, body: Body) -> Result<Response> {
-        self.require_bucket(&self.bucket).await?;
-        let listed = self
-            .document::<Deletions>(body, self.checksum()?)
-            .await?
-            .filter(|listed| listed.object.len() <= MAX_PAGE);
-        let Deletions { object, quiet } =
-            listed.ok_or_else(|| Code::MalformedXML.with("name 1 to 1,000 objects"))?;
-        let deletion = |listed: &Deletion| match listed.version_id.as_deref() {
-            _ if listed.key.is_empty() => Code::InvalidArgument.fail("the key is empty"),
-            None | Some("" | "null") => Ok(files::Deletion {
-                id: id_of(&self.bucket, &listed.key),
-                folder: None,
-                conditions: Conditions::matching(listed.e_tag.clone()),
-            }),
-            Some(_) => Code::NotImplemented.fail("buckets have no versions"),
-        };
-        let results = self
-            .files
-            .delete_all(object.iter().map(deletion).collect())
-            .await?;
-        let mut xml = Xml::default();
-        for (Deletion { key, version_id, .. }, result) in object.into_iter().zip(results) {
-            let object = Xml::default().text("Key", key).optional("VersionId", version_id);
-            xml = match found(result) {
-                Ok(_) if quiet => xml,
-                Ok(_) => xml.group("Deleted", object),
-                // The client should repeat the whole request.
-                Err(failure) if failure.code == Code::ServiceUnavailable => return Err(failure),
-                Err(failure) => xml.group(
-                    "Error",
-                    object
-                        .text("Code", format!("{:?}", failure.code))
-                        .text("Message", failure.message),
-                ),
-            };
-        }
-        self.keep_bucket().await?;
-        self.answer("DeleteResult", xml).await
     }
 }

@@ -12,8 +12,7 @@ use crate::failure::{Code, Result, found};
 pub(super) const MAX_METADATA: usize = 4_096;
 
 /// Settings that nothing here has, with the error that says so. Deleting them succeeds.
-const ABSENT: [(&str, Code); 6] = [
-    ("object-lock", Code::ObjectLockConfigurationNotFoundError),
+const ABSENT: [(&str, Code); 5] = [
     ("ownershipControls", Code::OwnershipControlsNotFoundError),
     ("policy", Code::NoSuchBucketPolicy),
     ("publicAccessBlock", Code::NoSuchPublicAccessBlockConfiguration),
@@ -23,6 +22,15 @@ const ABSENT: [(&str, Code); 6] = [
 
 /// A new value in the metadata of a file, for which there is room. An empty one clears the setting.
 pub(super) struct SettingChange(Option<ComposeFileRequest>);
+
+impl SettingChange {
+    /// Makes the change fail if the file has other content by then.
+    pub(super) fn require_content_of(&mut self, file: &FileRecord) {
+        for source in self.0.iter_mut().flat_map(|change| &mut change.sources) {
+            source.file_hash = Some(file.file_hash.clone());
+        }
+    }
+}
 
 /// Returns the text of a setting; `None` if it is not set.
 pub(super) fn setting<'f>(file: &'f FileRecord, name: &str) -> Option<&'f str> {
@@ -50,7 +58,6 @@ impl Call {
             "accelerate" => Some(("AccelerateConfiguration", empty)),
             "logging" => Some(("BucketLoggingStatus", empty)),
             "notification" => Some(("NotificationConfiguration", empty)),
-            "versioning" => Some(("VersioningConfiguration", empty)),
             "requestPayment" => Some(("RequestPaymentConfiguration", empty.text("Payer", "BucketOwner"))),
             "policyStatus" if is_read => {
                 let is_public = !self.public_folders().await?.is_empty();
@@ -76,11 +83,6 @@ impl Call {
             }
             _ => Err(self.unsupported(resource)),
         }
-    }
-
-    pub(super) async fn get_lock(&self) -> Result<Response> {
-        self.open(&self.bucket, &self.key).await?;
-        Code::NoSuchObjectLockConfiguration.fail("objects have no locks")
     }
 
     /// Returns the entry that holds the settings of the bucket; `None` if the bucket has only files.
@@ -136,9 +138,9 @@ impl Call {
 
     /// Makes a change in one step, so it cannot undo a concurrent write.
     pub(super) async fn apply(&self, SettingChange(change): SettingChange) -> Result<()> {
-        match change {
-            Some(change) => self.files.compose(&change).await,
-            None => Ok(()),
+        if let Some(change) = change {
+            self.files.compose(&change).await?;
         }
+        Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use axum::body::Body;
+use axum::http::HeaderMap;
 use axum::response::{IntoResponse as _, Response};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
@@ -145,8 +146,10 @@ impl Call {
     }
 
     pub(super) async fn get_tags(&self) -> Result<Response> {
-        let object = self.open(&self.bucket, &self.key).await?;
-        self.answer_with_tags(Tags::of(&object.record)).await
+        let object = self.open_named().await?;
+        let mut response = self.answer_with_tags(Tags::of(&object.record)).await?;
+        self.name_version(response.headers_mut(), &object)?;
+        Ok(response)
     }
 
     async fn answer_with_tags(&self, Tags(tags): Tags) -> Result<Response> {
@@ -157,19 +160,27 @@ impl Call {
 
     pub(super) async fn put_tags(&self, body: Body) -> Result<Response> {
         let tags = Tags::of_document(self.required_document(body).await?)?;
-        self.set_tags(&tags).await?;
-        Ok(().into_response())
+        Ok(self.set_tags(&tags).await?.into_response())
     }
 
     pub(super) async fn delete_tags(&self) -> Result<Response> {
-        self.set_tags(&Tags::default()).await?;
-        Ok(done())
+        Ok((self.set_tags(&Tags::default()).await?, done()).into_response())
     }
 
-    async fn set_tags(&self, tags: &Tags) -> Result<()> {
-        let object = self.open(&self.bucket, &self.key).await?;
-        let change = self.change_of(&object.record, TAGS, tags.encode()).await?;
-        self.apply(change).await
+    /// Returns the headers that name the version.
+    async fn set_tags(&self, tags: &Tags) -> Result<HeaderMap> {
+        let object = self.open_named().await?;
+        if !object.version.is_empty() {
+            return Code::NotImplemented.fail("only the tags of the current version can be changed");
+        }
+        let mut change = self.change_of(&object.record, TAGS, tags.encode()).await?;
+        if self.version_id()?.is_some() {
+            change.require_content_of(&object.record);
+        }
+        self.apply(change).await?;
+        let mut headers = HeaderMap::new();
+        self.name_version(&mut headers, &object)?;
+        Ok(headers)
     }
 
     pub(super) async fn get_bucket_tags(&self) -> Result<Response> {

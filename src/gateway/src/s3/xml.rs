@@ -69,8 +69,11 @@ impl Xml {
 
     /// Appends a Unix time, in the form `2030-01-31T12:00:00.000Z`.
     pub(super) fn time(self, name: &str, seconds: i64) -> Self {
-        let time = DateTime::from_timestamp(seconds, 0).unwrap_or_default();
-        self.text(name, time.to_rfc3339_opts(SecondsFormat::Millis, true))
+        self.time_in_millis(name, seconds.saturating_mul(1_000))
+    }
+
+    pub(super) fn time_in_millis(self, name: &str, millis: i64) -> Self {
+        self.text(name, time_text(millis))
     }
 
     /// Appends the ETag, and the checksum if there is one.
@@ -101,6 +104,12 @@ impl Xml {
         self.0.extend(["<", name, ">", markup, "</", name, ">"]);
         self
     }
+}
+
+/// Formats a time in Unix milliseconds.
+pub(super) fn time_text(millis: i64) -> String {
+    let time = DateTime::from_timestamp_millis(millis).unwrap_or_default();
+    time.to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 /// Escapes markup and control characters. A parser would otherwise turn a carriage return in a key into a line feed.

@@ -436,7 +436,8 @@ async fn complete(upload: &MultipartUpload, condition: Condition) -> Result<()> 
         content_type: session.record.content_type.clone(),
         ..Ending::default()
     };
-    upload.complete(&session, parts, &digests, ending).await
+    upload.complete(&session, parts, &digests, ending).await?;
+    Ok(())
 }
 
 async fn abort(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<StatusCode> {

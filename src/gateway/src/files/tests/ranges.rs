@@ -79,7 +79,7 @@ fn range_without_any_byte_is_refused_with_the_size_of_the_file() {
     ] {
         let failure = to_read(&headers(&[range]), size, ETAG).unwrap_err();
         assert_eq!(failure.code, Code::InvalidRange, "{range}");
-        assert_eq!(failure.header, Some(("content-range", format!("bytes */{size}"))));
+        assert_eq!(failure.headers, [("content-range", format!("bytes */{size}"))]);
     }
 }
 

@@ -24,6 +24,8 @@ use super::encryption::{ENCRYPTION, with_encryption};
 use super::features::check_header;
 use super::objects::headers_of;
 use super::tags::{TAGGING_HEADER, Tags};
+use super::versions::locks::LOCK_HEADERS;
+use super::versions::with_new_version;
 use super::{old_signature, signature};
 use crate::failure::{Code, Result};
 use crate::files::{ByteStream, CONTENT_HEADERS, Digests, Expected, Incoming, PATH, set, stream_of, text};
@@ -98,7 +100,10 @@ pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Bod
     let store = async {
         let stored = call.store_object(content).await?;
         let response = confirm(&call, &fields, &stored.digests, &location).await?;
-        Ok(with_encryption(response, stored.is_encrypted))
+        with_new_version(
+            with_encryption(response, stored.is_encrypted),
+            stored.version_id.as_deref(),
+        )
     };
     call.with_expiration(Box::pin(store)).await
 }
@@ -153,6 +158,7 @@ pub(super) fn headers_from(fields: &Fields) -> Result<HeaderMap> {
         ]
         .contains(&name)
             || CONTENT_HEADERS.contains(&name)
+            || LOCK_HEADERS.contains(&name)
             || name.starts_with("x-amz-meta-")
             || name.starts_with("x-amz-checksum-");
         if is_kept {

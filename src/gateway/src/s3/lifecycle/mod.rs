@@ -4,6 +4,7 @@
 
 pub(super) mod expiration;
 pub(super) mod rules;
+pub(super) mod versions;
 
 use std::collections::BTreeMap;
 
@@ -76,6 +77,10 @@ fn check_against_operators(prefix: &str, known: &[Expiry]) -> Result<()> {
     }
 }
 
+fn concurrent_change() -> Failure {
+    Code::OperationAborted.with("another request has changed the rules at the same time; send them again")
+}
+
 impl Call {
     async fn expiries(&self) -> Result<Vec<Expiry>> {
         let policies = self.files.look_up(self.files.api().policies()).await?;
@@ -91,10 +96,14 @@ impl Call {
         let change = SetPolicyRequest {
             prefix: prefix.to_owned(),
             expire_after: Some(days.map(|days| format!("{days}d")).unwrap_or_default()),
-            is_lifecycle_rule: true,
             dry_run,
             ..SetPolicyRequest::default()
         };
+        self.set_policy_of_rule(change).await
+    }
+
+    async fn set_policy_of_rule(&self, mut change: SetPolicyRequest) -> Result<()> {
+        change.is_lifecycle_rule = true;
         match self.files.api().set_policy(&change).await.map_err(Failure::from) {
             Err(failure) if failure.code == Code::AccessDenied => Code::AccessDenied
                 .fail("only the key of an operator may set or remove the lifecycle rules of a bucket"),
@@ -104,6 +113,7 @@ impl Call {
 
     /// Ends the expiry that the rules of this bucket have set.
     pub(super) async fn remove_expiry(&self) -> Result<()> {
+        self.replace_version_expiry(&[]).await?;
         let known = self.expiries().await?;
         let removed = self.replace_expiry(&BTreeMap::new(), &known).await;
         self.files.gateway.expiries.forget(&self.bucket);
@@ -156,6 +166,7 @@ impl Call {
         for prefix in wanted.keys() {
             check_against_operators(prefix, &known)?;
         }
+        self.check_marker_rules(rules).await?;
         let text = match rules {
             [] => String::new(),
             _ => serde_json::to_string(rules).map_err(Failure::internal)?,
@@ -170,9 +181,9 @@ impl Call {
             .iter()
             .map(|(prefix, days)| (prefix, u64::from(*days) * DAY));
         if BTreeMap::from_iter(own) != BTreeMap::from_iter(expected) {
-            return Code::OperationAborted
-                .fail("another request has changed the rules at the same time; send them again");
+            return Err(concurrent_change());
         }
+        self.replace_version_expiry(rules).await?;
         self.apply(change).await
     }
 
@@ -226,6 +237,7 @@ impl Call {
             days: u32::try_from(days.saturating_sub(1)).ok(),
             ..Rule::default()
         }));
+        self.show_version_expiry(&mut rules).await?;
         if rules.is_empty() {
             return Code::NoSuchLifecycleConfiguration.fail("the bucket has no lifecycle rules");
         }

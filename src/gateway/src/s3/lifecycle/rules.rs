@@ -90,11 +90,11 @@ struct Abort {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 struct NoncurrentExpiration {
-    noncurrent_days: i64,
+    noncurrent_days: Option<i64>,
     newer_noncurrent_versions: Option<u32>,
 }
 
-/// A valid rule. As in every bucket without versioning, the actions for versions and their markers have nothing to act on.
+/// A valid rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::s3) struct Rule {
@@ -116,8 +116,6 @@ pub(in crate::s3) struct Rule {
     pub(in crate::s3) upload_days: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::s3) version_days: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::s3) kept_versions: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::s3) removes_markers: Option<bool>,
 }
@@ -187,6 +185,13 @@ impl StatedRule {
             }
         };
         let versions = self.noncurrent_version_expiration;
+        if versions
+            .as_ref()
+            .is_some_and(|versions| versions.newer_noncurrent_versions.is_some())
+        {
+            return Code::NotImplemented
+                .fail("a lifecycle rule cannot count versions; use only NoncurrentDays");
+        }
         let rule = Rule {
             id: self
                 .id
@@ -206,8 +211,7 @@ impl StatedRule {
                 self.abort_incomplete_multipart_upload
                     .map(|abort| abort.days_after_initiation),
             )?,
-            version_days: days(versions.as_ref().map(|versions| versions.noncurrent_days))?,
-            kept_versions: versions.and_then(|versions| versions.newer_noncurrent_versions),
+            version_days: days(versions.map(|versions| versions.noncurrent_days.unwrap_or_default()))?,
             removes_markers: expiration.expired_object_delete_marker,
         };
         if rule.id.len() > MAX_ID
@@ -218,7 +222,7 @@ impl StatedRule {
                 "the ID of a rule can have {MAX_ID} bytes, and neither it nor the prefix a control character"
             ));
         }
-        if rule.days.or(rule.upload_days).or(rule.version_days).is_none() && rule.removes_markers.is_none() {
+        if !rule.has_action() {
             return Code::InvalidRequest.fail("a rule needs an action");
         }
         Ok(rule)
@@ -242,6 +246,10 @@ impl Configuration {
 }
 
 impl Rule {
+    pub(super) fn has_action(&self) -> bool {
+        self.days.or(self.upload_days).or(self.version_days).is_some() || self.removes_markers.is_some()
+    }
+
     pub(in crate::s3) fn to_xml(&self) -> Xml {
         let mut xml = Xml::default().text("ID", &self.id);
         xml = if self.has_old_form {
@@ -260,11 +268,9 @@ impl Rule {
                 .optional("Days", self.days)
                 .optional("ExpiredObjectDeleteMarker", self.removes_markers)
         });
-        let versions = self.version_days.map(|days| {
-            Xml::default()
-                .text("NoncurrentDays", days)
-                .optional("NewerNoncurrentVersions", self.kept_versions)
-        });
+        let versions = self
+            .version_days
+            .map(|days| Xml::default().text("NoncurrentDays", days));
         let uploads = self
             .upload_days
             .map(|days| Xml::default().text("DaysAfterInitiation", days));
@@ -280,10 +286,19 @@ impl Rule {
 /// In S3 the shortest of overlapping rules applies, but among policies the longest prefix. S3 also waits for the next midnight,
 /// so each policy gets one more day.
 pub(in crate::s3) fn expiry_by_prefix(rules: &[Rule]) -> BTreeMap<&str, u32> {
+    days_by_prefix(rules, |rule| rule.days)
+}
+
+/// Like [`expiry_by_prefix`], for the days after which a noncurrent version leaves the list.
+pub(super) fn version_expiry_by_prefix(rules: &[Rule]) -> BTreeMap<&str, u32> {
+    days_by_prefix(rules, |rule| rule.version_days)
+}
+
+fn days_by_prefix(rules: &[Rule], days_of: fn(&Rule) -> Option<u32>) -> BTreeMap<&str, u32> {
     let expiring = rules
         .iter()
         .filter(|rule| !rule.is_disabled)
-        .filter_map(|rule| Some((rule.prefix.as_str(), rule.days?)));
+        .filter_map(|rule| Some((rule.prefix.as_str(), days_of(rule)?)));
     let with_shortest = |(prefix, own): (&'_ str, u32)| {
         let covering = expiring.clone().filter(|(other, _)| prefix.starts_with(other));
         covering

@@ -51,7 +51,7 @@ async fn continuation_token_that_encodes_no_id_is_refused() {
 }
 
 #[tokio::test]
-async fn source_of_a_copy_needs_a_key_and_has_no_version() {
+async fn source_of_a_copy_needs_a_key_and_a_valid_version() {
     let offline = OfflineGateway::new();
     for (source, expected) in [
         ("", Code::InvalidArgument),
@@ -59,7 +59,7 @@ async fn source_of_a_copy_needs_a_key_and_has_no_version() {
         ("/bucket/", Code::InvalidArgument),
         ("bucket/?versionId=null", Code::InvalidArgument),
         ("bucket/%FF", Code::InvalidArgument),
-        ("bucket/key?versionId=3", Code::NotImplemented),
+        ("bucket/key?versionId=", Code::InvalidArgument),
     ] {
         let header = format!("x-amz-copy-source: {source}");
         let call = offline.call("PUT /b/k", &[&header]).await.unwrap();

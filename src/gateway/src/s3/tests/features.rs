@@ -47,7 +47,9 @@ async fn read_ignores_unknown_parameters_but_not_unsupported_operations() {
     for (query, expected) in [
         ("new-option=1", Ok("")),
         ("torrent&new-option", Ok("torrent")),
-        ("versionId=3", Err(Code::NotImplemented)),
+        ("versionId=3", Ok("")),
+        ("tagging&versionId=3", Ok("tagging")),
+        ("acl&versionId=3", Err(Code::NotImplemented)),
     ] {
         let call = offline.call(&format!("GET /b/k?{query}"), &[]).await.unwrap();
         assert_eq!(outcome(resource_of(&call)), expected, "{query}");
@@ -69,6 +71,7 @@ async fn headers_that_ask_for_what_the_gateway_does_are_accepted() {
         "x-amz-metadata-directive: REPLACE",
         "x-amz-object-ownership: BucketOwnerEnforced",
         "x-amz-bucket-object-lock-enabled: False",
+        "x-amz-object-lock-mode: COMPLIANCE",
         "x-amz-bypass-governance-retention: true",
         "x-amz-checksum-mode: ENABLED",
         "x-amz-copy-source-if-none-match: *",
@@ -97,7 +100,7 @@ async fn headers_that_ask_for_more_are_refused() {
         "x-amz-metadata-directive: MERGE",
         "x-amz-object-ownership: ObjectWriter",
         "x-amz-bucket-object-lock-enabled: true",
-        "x-amz-object-lock-mode: COMPLIANCE",
+        "x-amz-object-lock-new: 1",
         "x-amz-server-side-encryption: aws:kms",
         "x-amz-copy-source-server-side-encryption-customer-key: a2V5",
         "x-amz-server-side-encryption-customer-key: a2V5",
@@ -107,6 +110,18 @@ async fn headers_that_ask_for_more_are_refused() {
     ] {
         let call = offline.call("PUT /b/k", &[header]).await.unwrap();
         assert_eq!(outcome(resource_of(&call)), Err(Code::NotImplemented), "{header}");
+    }
+}
+
+#[tokio::test]
+async fn lock_is_refused_where_it_would_be_ignored() {
+    let offline = OfflineGateway::new();
+    for line in ["PUT /b", "POST /b/k?uploadId=u", "PUT /b/k?tagging"] {
+        let call = offline
+            .call(line, &["x-amz-object-lock-legal-hold: ON"])
+            .await
+            .unwrap();
+        assert_eq!(outcome(resource_of(&call)), Err(Code::NotImplemented), "{line}");
     }
 }
 

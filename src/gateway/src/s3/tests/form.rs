@@ -161,7 +161,7 @@ fn only_fields_that_describe_the_object_become_headers() {
     }
     assert_eq!(headers("x-amz-meta-a", "a"), Ok(1));
     assert_eq!(headers("x-amz-meta-a", "a\r\nb: c"), Err(Code::InvalidArgument));
-    assert_eq!(headers("x-amz-object-lock-mode", "a"), Err(Code::NotImplemented));
+    assert_eq!(headers("x-amz-object-lock-new", "a"), Err(Code::NotImplemented));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 use crate::s3::cors::{self, matches};
 use crate::s3::encryption;
 use crate::s3::lifecycle::rules::{Configuration, Rule, expiry_by_prefix};
+use crate::s3::lifecycle::versions::{VersionExpiry, reconcile};
 use crate::s3::tags::Tags;
 use crate::testing::for_all;
 
@@ -28,6 +29,30 @@ fn policies_delete_a_day_after_the_shortest_rule_and_never_without_one() {
         let longest = covering.max_by_key(|(prefix, _)| prefix.len());
         assert_eq!(longest.map(|(_, days)| days), in_s3.map(|days| days + 1));
     });
+}
+
+#[test]
+fn rules_for_versions_and_markers_show_what_takes_effect() {
+    let rule = |prefix: &str, version_days, removes_markers| Rule {
+        id: prefix.to_owned(),
+        prefix: prefix.to_owned(),
+        version_days,
+        removes_markers,
+        ..Rule::default()
+    };
+    let mut rules = vec![
+        rule("a", Some(3), None),
+        rule("ab", None, Some(true)),
+        rule("lapsed", Some(3), None),
+        rule("markers", None, Some(true)),
+    ];
+    let actual = VersionExpiry::from([("a".to_owned(), 4), ("other".to_owned(), 10)]);
+    reconcile(&mut rules, &actual, true);
+    let enabled = rules.iter().filter(|rule| !rule.is_disabled);
+    let shown: Vec<_> = enabled
+        .map(|rule| (rule.prefix.as_str(), rule.version_days))
+        .collect();
+    assert_eq!(shown, [("a", Some(3)), ("ab", None), ("other", Some(9))]);
 }
 
 fn parse(rule: &str) -> Option<Vec<Rule>> {
