@@ -3,6 +3,7 @@ import os
 import socket
 import uuid
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from pathlib import Path
 from urllib.parse import parse_qs, quote, urlsplit
 
@@ -48,6 +49,18 @@ def begin(method, url, *headers):
         ).encode()
     )
     return connection
+
+
+def present_moment():
+    """Returns a time after all earlier requests, and before all later ones."""
+
+    def now():
+        return datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+    moment = now()
+    while now() == moment:
+        pass
+    return moment
 
 
 def metric(gateway, name):

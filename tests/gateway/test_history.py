@@ -5,11 +5,10 @@ import random
 import stat
 import subprocess
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timezone
 
 import pytest
 import requests
-from support import BINARIES, MIB, create_upload, put_part
+from support import BINARIES, MIB, create_upload, present_moment, put_part
 
 from lib.launcher import wait_for
 
@@ -34,18 +33,6 @@ class File:
 def history(gateway):
     """A new cluster begins its history up to a second after it is ready."""
     wait_for(lambda: requests.get(f"{gateway.http}/api/folder?at=1ms", timeout=60).ok, "the history")
-
-
-def present_moment():
-    """Returns a time after all earlier requests, and before all later ones."""
-
-    def now():
-        return datetime.now(timezone.utc).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-
-    moment = now()
-    while now() == moment:
-        pass
-    return moment
 
 
 def write(path, content, mode, time):

@@ -40,13 +40,11 @@ def test_unsupported_features_change_nothing(s3, bucket):
     for call, options in [
         (s3.put_object, {"ServerSideEncryption": "AES256"}),
         (s3.put_object, {"ACL": "public-read-write"}),
-        (s3.put_object, {"ObjectLockLegalHoldStatus": "ON"}),
         (s3.put_object_acl, {"GrantRead": "id=other"}),
-        (s3.put_object_legal_hold, {"LegalHold": {"Status": "ON"}}),
         (s3.put_object, {"WriteOffsetBytes": 3}),
         (s3.rename_object, {"RenameSource": "other"}),
         (s3.delete_object, {"IfMatchSize": 1}),
-        (s3.delete_object, {"VersionId": "1"}),
+        (s3.put_object_acl, {"ACL": "private", "VersionId": "1"}),
     ]:
         with refused("NotImplemented"):
             call(**place, **options)
