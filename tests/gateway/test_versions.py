@@ -165,6 +165,17 @@ def test_marker_hides_an_object_until_it_is_deleted(network, s3, versioned):
     assert "Status" not in s3.get_bucket_versioning(Bucket=versioned)
 
 
+def test_condition_of_a_deletion_applies_to_the_version_that_it_names(s3, versioned):
+    place = {"Bucket": versioned, "Key": "k"}
+    old, new = (s3.put_object(**place, Body=content) for content in (b"old", b"new"))
+    for options in ({"IfMatch": old["ETag"]}, {"IfMatch": new["ETag"], "VersionId": old["VersionId"]}):
+        with refused("PreconditionFailed"):
+            s3.delete_object(**place, **options)
+    s3.delete_object(**place, IfMatch=old["ETag"], VersionId=old["VersionId"])
+    marker = s3.delete_object(**place, IfMatch=new["ETag"])["VersionId"]
+    assert one_by_one(s3, versioned) == [("k", marker, None, True), ("k", new["VersionId"], 3, False)]
+
+
 def test_list_continues_after_a_folder_and_after_a_version_that_is_gone(s3, bucket):
     put(s3, bucket, "z", b"before versioning")
     set_versioning(s3, bucket, "Enabled")

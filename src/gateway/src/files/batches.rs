@@ -15,7 +15,7 @@ pub(crate) struct Deletion {
     /// The folder that the caller is deleting as a whole.
     pub(crate) folder: Option<String>,
     pub(crate) conditions: Conditions,
-    /// Where versioning is on, leave a marker even if the file does not exist.
+    /// Where versioning is on, the result names the marker. Without conditions, even a missing file gets one.
     pub(crate) always_mark: bool,
 }
 

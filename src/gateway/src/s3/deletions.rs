@@ -60,8 +60,8 @@ fn deletion_of(id: String, conditions: Conditions) -> Step {
     Step::Delete(Deletion {
         id,
         folder: None,
-        always_mark: !conditions.limits_writes(),
         conditions,
+        always_mark: true,
     })
 }
 
