@@ -1,9 +1,10 @@
 //! Finds the moments at which a large part of a folder was deleted or replaced, from the versions that it left.
 //!
 //! A search has two steps. [`VersionSurvey`] reads the versions, and finds bursts of changes. Only if there is one, its [`Suspects`]
-//! read the current files, to learn how much of the folder was spared.
+//! read the current files, to learn how much of the folder was spared, moved or restored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hasher as _};
 use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
@@ -24,11 +25,14 @@ const MAX_PAUSE: Millis = Millis::from_seconds(30 * 60);
 /// Longest burst. A steady trickle of deletions is none.
 const MAX_LENGTH: Millis = Millis::from_seconds(12 * 3_600);
 
-/// Limits the memory of a survey. Beyond it, the counts are lower bounds.
+/// Limits the memory of a survey, for versions and again for current files. Beyond it, the counts are estimates.
 const MAX_VERSIONS: usize = 500_000;
 
 /// Only the latest bursts of a survey are examined.
 const MAX_BURSTS: usize = 100;
+
+/// The end of a current file.
+const NEVER: Timestamp = Timestamp::from_millis(u64::MAX);
 
 /// A large part of a folder was deleted or replaced in a short time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,13 +68,44 @@ pub fn subfolder_of<'a>(folder: &str, id: &'a str) -> Option<&'a str> {
     Some(&id[..=folder.len() + at])
 }
 
-/// The time for which a version was current.
+/// How a version has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    /// Its content left the folder's current files, and no policy asked for that.
+    Loss,
+    /// It was a loss, until a restore brought it back.
+    Undone,
+    /// It has not ended, or nothing was lost.
+    Harmless,
+}
+
+/// The time for which a version was current. Texts are kept as their [`digest`].
 #[derive(Clone, Copy)]
 struct Span {
     since: Timestamp,
     until: Timestamp,
-    /// Its content left the folder's current files, and no policy asked for that.
-    is_loss: bool,
+    end: End,
+    /// It began with a restore.
+    is_restored: bool,
+    name: u64,
+}
+
+impl Span {
+    fn of_current(name: &str, row: &FileRow) -> Self {
+        Self {
+            since: row.current_since(),
+            until: NEVER,
+            end: End::Harmless,
+            is_restored: row.provenance.is_restored,
+            name: digest(name),
+        }
+    }
+}
+
+fn digest(text: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(text.as_bytes());
+    hasher.finish()
 }
 
 /// Collects the versions in a folder, and in each of its direct subfolders.
@@ -104,41 +139,81 @@ impl VersionSurvey {
         };
         let lifetime = policies.expire_after(&id.public());
         let has_expired = lifetime.is_some_and(|lifetime| version.written_at().plus(lifetime) <= until);
-        let span = Span {
-            since: version.current_since(),
-            until,
-            is_loss: version.provenance.fate == Fate::Removed && !has_expired,
+        let end = match version.provenance.fate {
+            Fate::Removed if !has_expired => End::Loss,
+            Fate::Restored => End::Undone,
+            Fate::Removed | Fate::Moved | Fate::Updated | Fate::Purged => End::Harmless,
         };
-        self.add_span(name, span);
+        let span = Span {
+            until,
+            end,
+            ..Span::of_current(name, version)
+        };
+        if self.has_room() {
+            self.add_span(name, span);
+        }
+    }
+
+    const fn has_room(&self) -> bool {
+        self.count < MAX_VERSIONS
     }
 
     fn add_span(&mut self, name: &str, span: Span) {
-        if self.count < MAX_VERSIONS {
-            self.count += 1;
-            let folder = subfolder_of(&self.folder, name).unwrap_or(&self.folder);
-            self.spans.entry(folder.to_owned()).or_default().push(span);
-        }
+        self.count += 1;
+        let folder = subfolder_of(&self.folder, name).unwrap_or(&self.folder);
+        self.spans.entry(folder.to_owned()).or_default().push(span);
     }
 
     /// Returns the bursts that may be mass changes; `None` if there are none.
     pub fn suspects(mut self) -> Option<Suspects> {
-        let all = self.spans.values().flatten().copied().collect();
-        self.spans.insert(self.folder.clone(), all);
-        let mut bursts = Vec::new();
-        for (folder, spans) in &mut self.spans {
-            bursts.extend(bursts_in(folder, spans));
+        let mut bursts = self.bursts(End::Loss);
+        if bursts.is_empty() {
+            return None;
+        }
+        for burst in &mut bursts {
+            burst.files = 0;
+        }
+        self.count = 0;
+        Some(Suspects {
+            unlisted: bursts.iter().map(|burst| (burst.folder.clone(), 0)).collect(),
+            survey: self,
+            bursts,
+        })
+    }
+
+    /// Returns the latest bursts of versions with this end, in the folder and in each subfolder.
+    fn bursts(&self, end: End) -> Vec<MassChange> {
+        let all = self.spans.values().flatten().collect();
+        let mut bursts = bursts_in(&self.folder, all, end);
+        for (folder, spans) in &self.spans {
+            if *folder != self.folder {
+                bursts.extend(bursts_in(folder, spans.iter().collect(), end));
+            }
         }
         bursts.sort_by_key(|burst| burst.before);
         bursts.drain(..bursts.len().saturating_sub(MAX_BURSTS));
-        for burst in &mut bursts {
-            let spans = self.spans.get(&burst.folder).into_iter().flatten();
-            let existing = spans.filter(|span| span.since <= burst.before && burst.before < span.until);
-            burst.files = existing.count() as u64;
+        bursts
+    }
+
+    /// A restore replaces and deletes files too, but it is the remedy. The moment before it has the damaged content.
+    fn excuse_restores(&mut self) {
+        let undone = self.bursts(End::Undone);
+        let restored = self.spans.values().flatten().filter(|span| span.is_restored);
+        let restores: BTreeSet<_> = restored.map(|span| (span.name, span.since)).collect();
+        for (folder, spans) in &mut self.spans {
+            for span in spans.iter_mut().filter(|span| span.end == End::Loss) {
+                let last_restore = restores.range(..=(span.name, span.until)).next_back();
+                let is_replaced = last_restore.is_some_and(|restore| *restore > (span.name, span.since));
+                let came_with = |change: &MassChange| {
+                    folder.starts_with(&change.folder)
+                        && change.before < span.since
+                        && span.since <= change.until
+                };
+                if is_replaced || (!span.is_restored && undone.iter().any(came_with)) {
+                    span.end = End::Harmless;
+                }
+            }
         }
-        (!bursts.is_empty()).then_some(Suspects {
-            folder: self.folder,
-            bursts,
-        })
     }
 }
 
@@ -146,21 +221,22 @@ fn is_file(name: &str, row: &FileRow) -> bool {
     !name.ends_with('/') && *row.kind() != FileKind::Folder
 }
 
-/// Groups the losses into bursts. Each joins the earliest burst that it has existed before.
+/// Versions that have ended in a short time.
+struct Burst {
+    last: Timestamp,
+    losses: u64,
+}
+
+/// Groups the versions with this end into bursts. Each joins the earliest burst that it has existed before.
 ///
 /// So a file counts once in a burst, and temporary files neither prolong nor split one.
-fn bursts_in(folder: &str, spans: &mut [Span]) -> Vec<MassChange> {
-    struct Burst {
-        last: Timestamp,
-        losses: u64,
-    }
-
+fn bursts_in(folder: &str, mut spans: Vec<&Span>, end: End) -> Vec<MassChange> {
     spans.sort_by_key(|span| span.until);
     let mut open = BTreeMap::<Timestamp, Burst>::new();
     let mut closed = Vec::new();
     for span in spans
         .iter()
-        .filter(|span| span.is_loss && span.since < span.until)
+        .filter(|span| span.end == end && span.since < span.until)
     {
         let start = loop {
             let mut later = open.range((Bound::Excluded(span.since), Bound::Unbounded));
@@ -181,44 +257,58 @@ fn bursts_in(folder: &str, spans: &mut [Span]) -> Vec<MassChange> {
     }
     closed.extend(open);
     closed.retain(|(_, burst)| burst.losses >= MIN_FILES);
-    let to_change = |(start, burst): (Timestamp, Burst)| MassChange {
-        folder: folder.to_owned(),
-        before: start.minus(Millis::new(1)),
-        until: burst.last,
-        changed: burst.losses,
-        files: 0,
+    closed.sort_by_key(|(start, _)| *start);
+    closed.drain(..closed.len().saturating_sub(MAX_BURSTS));
+    let to_change = |(start, burst): (Timestamp, Burst)| {
+        let before = start.minus(Millis::new(1));
+        let existing = spans
+            .iter()
+            .filter(|span| span.since <= before && before < span.until);
+        MassChange {
+            folder: folder.to_owned(),
+            before,
+            until: burst.last,
+            changed: burst.losses,
+            files: existing.count() as u64,
+        }
     };
     closed.into_iter().map(to_change).collect()
 }
 
 /// Bursts of changes in a folder, whose current files are still to be counted.
 pub struct Suspects {
-    folder: String,
+    survey: VersionSurvey,
+    /// Estimates with too many changes and too few files, so they can only clear the folder.
     bursts: Vec<MassChange>,
+    /// Number of current files for which the survey had no room, in each folder with a burst.
+    unlisted: BTreeMap<String, u64>,
 }
 
 impl Suspects {
     /// Returns the folder.
     pub fn folder(&self) -> &str {
-        &self.folder
+        self.survey.folder()
     }
 
     /// Counts a current file of the folder.
     pub fn add(&mut self, id: &FileId, file: &FileRow) {
         if is_file(id.as_str(), file) {
-            self.add_file(id.as_str(), file.current_since(), file.provenance.is_restored);
+            self.add_file(id.as_str(), Span::of_current(id.as_str(), file));
         }
     }
 
-    fn add_file(&mut self, name: &str, since: Timestamp, is_restored: bool) {
-        let bursts = self.bursts.iter_mut();
-        for burst in bursts.filter(|burst| name.starts_with(&burst.folder)) {
-            if since <= burst.before {
+    fn add_file(&mut self, name: &str, file: Span) {
+        for burst in &mut self.bursts {
+            if name.starts_with(&burst.folder) && file.since <= burst.before.minus(MAX_LENGTH) {
                 burst.files += 1;
-            } else if is_restored && since <= burst.until {
-                // A restore replaces files too, but it is the remedy.
-                burst.changed = burst.changed.saturating_sub(1);
             }
+        }
+        if self.survey.has_room() {
+            self.survey.add_span(name, file);
+            return;
+        }
+        for (folder, count) in &mut self.unlisted {
+            *count += u64::from(name.starts_with(folder.as_str()));
         }
     }
 
@@ -229,16 +319,25 @@ impl Suspects {
 
     /// Returns the mass changes, the earliest first. Each is named once, with the smallest folder that contains all of it.
     pub fn confirm(mut self) -> Vec<MassChange> {
-        self.bursts.retain(is_large);
+        if self.are_cleared() {
+            return Vec::new();
+        }
+        self.survey.excuse_restores();
+        let mut bursts = self.survey.bursts(End::Loss);
+        for burst in &mut bursts {
+            burst.files += self.unlisted.get(&burst.folder).copied().unwrap_or(0);
+        }
+        bursts.retain(is_large);
+        let folder = self.folder();
         let is_covered = |burst: &MassChange| {
-            let mut others = self.bursts.iter().filter(|other| other.overlaps(burst));
-            if burst.folder == self.folder {
-                others.any(|other| other.folder != self.folder && other.changed >= burst.changed)
+            let mut others = bursts.iter().filter(|other| other.overlaps(burst));
+            if burst.folder == folder {
+                others.any(|other| other.folder != folder && other.changed >= burst.changed)
             } else {
-                others.any(|other| other.folder == self.folder && other.changed > burst.changed)
+                others.any(|other| other.folder == folder && other.changed > burst.changed)
             }
         };
-        let distinct = self.bursts.iter().filter(|burst| !is_covered(burst));
+        let distinct = bursts.iter().filter(|burst| !is_covered(burst));
         distinct.cloned().collect()
     }
 }
@@ -249,7 +348,8 @@ fn is_large(burst: &MassChange) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Span, Timestamp, VersionSurvey};
+    use super::{End, FileRow, NEVER, Span, Timestamp, VersionSurvey};
+    use crate::row::Provenance;
 
     /// Files as `(folder, number, written, ended)`, with times in minutes. Current files have no end.
     type Files = (&'static str, u64, u64, Option<u64>);
@@ -258,24 +358,51 @@ mod tests {
         Timestamp::from_millis(number * 60_000)
     }
 
+    /// Returns numbered files, with the number for the star in their name, and after their content.
+    fn batch(name: &str, content: &str, files: (u64, u64, Option<u64>)) -> Vec<(String, Span)> {
+        let (count, written, ended) = files;
+        let file = |number: u64| {
+            let name = name.replace('*', &number.to_string());
+            let row = FileRow {
+                hash: format!("{content} {number}").into(),
+                ..FileRow::record(minute(written), Provenance::default())
+            };
+            let span = Span {
+                until: ended.map_or(NEVER, minute),
+                end: ended.map_or(End::Harmless, |_| End::Loss),
+                ..Span::of_current(&name, &row)
+            };
+            (name, span)
+        };
+        (0..count).map(file).collect()
+    }
+
+    fn with(mut files: Vec<(String, Span)>, change: fn(&mut Span)) -> Vec<(String, Span)> {
+        for (_, span) in &mut files {
+            change(span);
+        }
+        files
+    }
+
     fn found(files: &[Files]) -> Vec<String> {
+        let mut batches = Vec::new();
+        for (index, (folder, count, written, ended)) in files.iter().copied().enumerate() {
+            let name = format!("{folder}{index}-*");
+            batches.push(batch(&name, &name, (count, written, ended)));
+        }
+        found_in(&batches)
+    }
+
+    fn found_in(batches: &[Vec<(String, Span)>]) -> Vec<String> {
         let mut survey = VersionSurvey::new("ana/");
-        let each = || files.iter().flat_map(|files| (0..files.1).map(move |_| files));
-        for (folder, _, written, ended) in each() {
-            if let Some(ended) = ended {
-                let span = Span {
-                    since: minute(*written),
-                    until: minute(*ended),
-                    is_loss: true,
-                };
-                survey.add_span(&format!("{folder}file"), span);
-            }
+        for (name, span) in batches.iter().flatten().filter(|(_, span)| span.until != NEVER) {
+            survey.add_span(name, *span);
         }
         let Some(mut suspects) = survey.suspects() else {
             return Vec::new();
         };
-        for (folder, _, written, _) in each().filter(|files| files.3.is_none()) {
-            suspects.add_file(&format!("{folder}file"), minute(*written), false);
+        for (name, span) in batches.iter().flatten().filter(|(_, span)| span.until == NEVER) {
+            suspects.add_file(name, *span);
         }
         let describe = |change: super::MassChange| {
             let start = (change.before.as_millis() + 1) / 60_000;
@@ -295,6 +422,21 @@ mod tests {
         assert_eq!(found(&[photos, spared]), ["ana/photos/ 30 of 30 at 100"]);
         let letters = ("ana/letters/", 25, 0, Some(110));
         assert_eq!(found(&[photos, letters]), ["ana/ 55 of 55 at 100"]);
+    }
+
+    #[test]
+    fn attack_after_a_restore_has_the_moment_with_the_restored_content() {
+        let files = [
+            with(batch("ana/*", "good", (40, 0, Some(100))), |span| {
+                span.end = End::Undone
+            }),
+            batch("ana/*", "bad", (40, 100, Some(110))),
+            with(batch("ana/*", "good", (40, 110, Some(120))), |span| {
+                span.is_restored = true
+            }),
+            batch("ana/*", "worse", (40, 120, None)),
+        ];
+        assert_eq!(found_in(&files), ["ana/ 40 of 40 at 120"]);
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::relations;
 use super::text::one_line;
-use crate::health::{Details, Problem, ProblemKind, ReplicaProblem, Severity};
+use crate::health::{Details, MassChange, Problem, ProblemKind, ReplicaProblem, Severity};
 use crate::row::{Incident, News, Phase};
 use crate::units::Timestamp;
 
@@ -99,7 +99,11 @@ fn subjects_of(problem: &Problem) -> BTreeSet<String> {
         Details::Nodes(nodes) if !is_of_network => nodes.iter().map(ToString::to_string).collect(),
         Details::Replicas(names) => names.iter().cloned().collect(),
         Details::Mirrors(mirrors) => mirrors.iter().map(|mirror| mirror.folder.clone()).collect(),
-        Details::MassChanges(changes) => changes.iter().map(|change| change.folder.clone()).collect(),
+        Details::MassChanges(changes) => {
+            // Another moment is another change, and the command of the last message may no longer undo it.
+            let subject = |change: &MassChange| format!("{} {}", change.folder, change.moment());
+            changes.iter().map(subject).collect()
+        }
         Details::Receivers(receivers) => receivers.iter().map(|(id, _)| id.clone()).collect(),
         Details::Folders(folders) if problem.kind == ProblemKind::HistoryBudgetFull => {
             folders.iter().map(|(folder, _)| folder.clone()).collect()

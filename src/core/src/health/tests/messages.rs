@@ -235,3 +235,15 @@ fn mass_change_has_no_end_and_is_sent_again_when_it_recurs() {
     assert!(inbox.messages[0].text.contains("files in a b/"));
     assert_eq!(inbox.take(), ["began mass_change"; 2]);
 }
+
+#[test]
+fn further_mass_change_of_a_folder_is_sent_without_a_pause_between_them() {
+    let mut inbox = Inbox::new();
+    for before in [1_500, 5_000] {
+        let mut change = mass_change("ana/");
+        change.before = Timestamp::from_millis(before);
+        let changed = healthy().with(|scene| scene.watched.mass_changes = vec![change]);
+        inbox.pass(HOUR, &changed);
+    }
+    assert_eq!(inbox.take(), ["began mass_change"; 2]);
+}
