@@ -88,6 +88,8 @@ struct Span {
     /// It began with a restore.
     is_restored: bool,
     name: u64,
+    /// The name without its last extension.
+    stem: u64,
 }
 
 impl Span {
@@ -98,6 +100,7 @@ impl Span {
             end: End::Harmless,
             is_restored: row.provenance.is_restored,
             name: digest(name),
+            stem: digest(name.rsplit_once('.').map_or(name, |(stem, _)| stem)),
         }
     }
 }
@@ -225,6 +228,38 @@ fn is_file(name: &str, row: &FileRow) -> bool {
 struct Burst {
     last: Timestamp,
     losses: u64,
+    /// Start of the newest of them.
+    newest: Timestamp,
+    names: BTreeSet<u64>,
+}
+
+impl Burst {
+    /// Returns the time at which the change began, given that of its first loss.
+    ///
+    /// Malware that renames files makes a mirror add the new ones before it deletes any. They begin after the longest pause since the
+    /// last lost file was written, and no later than the first name that extends a lost one.
+    fn beginning(&self, first_loss: Timestamp, spans: &[&Span]) -> Timestamp {
+        let earliest = self.newest.max(first_loss.minus(MAX_LENGTH));
+        let added = spans
+            .iter()
+            .filter(|span| earliest < span.since && span.since < first_loss && first_loss <= span.until);
+        let renamed = added.clone().filter(|span| self.names.contains(&span.stem));
+        let latest = renamed.map(|span| span.since).min().unwrap_or(first_loss);
+        let mut times: Vec<Timestamp> = added.clone().map(|span| span.since).collect();
+        times.retain(|time| *time < latest);
+        times.extend([earliest, latest]);
+        times.sort_unstable();
+        let pauses = times.iter().zip(times.iter().skip(1));
+        let longest = pauses.max_by_key(|(from, to)| to.since(**from).min(MAX_PAUSE));
+        let beginning = longest.map_or(latest, |(_, to)| *to);
+        // A few new files are ordinary work.
+        let replacements = added.filter(|span| span.since >= beginning).count() as u64;
+        if replacements * 2 >= self.losses {
+            beginning
+        } else {
+            latest
+        }
+    }
 }
 
 /// Groups the versions with this end into bursts. Each joins the earliest burst that it has existed before.
@@ -251,15 +286,20 @@ fn bursts_in(folder: &str, mut spans: Vec<&Span>, end: End) -> Vec<MassChange> {
         let burst = open.entry(start).or_insert(Burst {
             last: start,
             losses: 0,
+            newest: span.since,
+            names: BTreeSet::new(),
         });
         burst.last = span.until;
         burst.losses += 1;
+        burst.newest = burst.newest.max(span.since);
+        burst.names.insert(span.name);
     }
     closed.extend(open);
     closed.retain(|(_, burst)| burst.losses >= MIN_FILES);
     closed.sort_by_key(|(start, _)| *start);
     closed.drain(..closed.len().saturating_sub(MAX_BURSTS));
     let to_change = |(start, burst): (Timestamp, Burst)| {
+        let start = burst.beginning(start, &spans);
         let before = start.minus(Millis::new(1));
         let existing = spans
             .iter()
@@ -437,6 +477,33 @@ mod tests {
             batch("ana/*", "worse", (40, 120, None)),
         ];
         assert_eq!(found_in(&files), ["ana/ 40 of 40 at 120"]);
+    }
+
+    #[test]
+    fn change_that_renames_begins_with_the_first_new_file() {
+        for (name, added) in [("ana/*.jpg.locked", 50), ("ana/random-*", 99)] {
+            let files = [
+                batch("ana/*.jpg", "good", (45, 0, Some(100))),
+                batch("ana/*.txt", "spared", (55, 1, None)),
+                batch("ana/note", "pay", (1, added - 1, None)),
+                batch(name, "bad", (45, added, None)),
+            ];
+            assert_eq!(found_in(&files), [format!("ana/ 45 of 100 at {}", added - 1)]);
+        }
+    }
+
+    #[test]
+    fn junk_that_a_restore_deletes_is_no_loss() {
+        let files = [
+            with(batch("ana/*.jpg", "good", (40, 0, Some(100))), |span| {
+                span.end = End::Undone
+            }),
+            batch("ana/*.jpg.locked", "bad", (40, 99, Some(200))),
+            with(batch("ana/*.jpg", "good", (40, 201, None)), |span| {
+                span.is_restored = true
+            }),
+        ];
+        assert!(found_in(&files).is_empty());
     }
 
     #[test]
