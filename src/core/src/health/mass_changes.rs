@@ -90,6 +90,7 @@ struct Span {
     name: u64,
     /// The name without its last extension.
     stem: u64,
+    content: u64,
 }
 
 impl Span {
@@ -101,6 +102,7 @@ impl Span {
             is_restored: row.provenance.is_restored,
             name: digest(name),
             stem: digest(name.rsplit_once('.').map_or(name, |(stem, _)| stem)),
+            content: digest(row.hash.as_str()),
         }
     }
 }
@@ -215,6 +217,23 @@ impl VersionSurvey {
                 if is_replaced || (!span.is_restored && undone.iter().any(came_with)) {
                     span.end = End::Harmless;
                 }
+            }
+        }
+    }
+
+    /// Many programs move a file by writing it again and deleting the original. A copy that is much older is no such move.
+    fn excuse_moves(&mut self) {
+        let mut newest_copies = BTreeMap::<u64, Timestamp>::new();
+        for file in self.spans.values().flatten().filter(|span| span.until == NEVER) {
+            let newest = newest_copies.entry(file.content).or_insert(file.since);
+            *newest = file.since.max(*newest);
+        }
+        for span in self.spans.values_mut().flatten() {
+            let copied_at = newest_copies.get(&span.content);
+            let is_moved =
+                copied_at.is_some_and(|at| span.since < *at && span.until.since(*at) <= MAX_LENGTH);
+            if is_moved && span.end == End::Loss {
+                span.end = End::Harmless;
             }
         }
     }
@@ -363,6 +382,7 @@ impl Suspects {
             return Vec::new();
         }
         self.survey.excuse_restores();
+        self.survey.excuse_moves();
         let mut bursts = self.survey.bursts(End::Loss);
         for burst in &mut bursts {
             burst.files += self.unlisted.get(&burst.folder).copied().unwrap_or(0);
@@ -504,6 +524,18 @@ mod tests {
             }),
         ];
         assert!(found_in(&files).is_empty());
+    }
+
+    #[test]
+    fn copying_and_deleting_is_a_move_unless_the_copy_is_old() {
+        let moved = |deleted| {
+            found_in(&[
+                batch("ana/trip/*", "photo", (30, 0, Some(deleted))),
+                batch("ana/2026/*", "photo", (30, 99, None)),
+            ])
+        };
+        assert!(moved(100).is_empty());
+        assert_eq!(moved(9_000), ["ana/trip/ 30 of 30 at 9000"]);
     }
 
     #[test]
