@@ -2,7 +2,7 @@
 
 use super::problems::{Row, row};
 use super::{Scene, healthy};
-use crate::health::{MassChange, Month, add_space_sample, daily_growth};
+use crate::health::{Details, MassChange, Month, Problem, ProblemKind, add_space_sample, daily_growth};
 use crate::row::Mirror;
 use crate::test_nodes::{TestNode, store};
 use crate::units::{ByteSize, Millis, Timestamp};
@@ -119,4 +119,17 @@ fn mirror_is_missed_after_two_periods() {
 fn name_of_a_folder_stays_one_word_of_the_command() {
     let command = mass_change("-a b'$(x)/").command();
     assert!(command.ends_with(r"Z -- '-a b'\''$(x)/'"), "{command}");
+}
+
+#[test]
+fn every_folder_with_a_mass_change_is_named_with_its_command() {
+    let changes: Vec<_> = (0..7)
+        .map(|number| mass_change(&format!("user{number}/")))
+        .collect();
+    let problem = Problem::single(ProblemKind::MassChange, Details::MassChanges(changes.clone()));
+    let summary = problem.summary();
+    assert!(
+        changes.iter().all(|change| summary.contains(&change.command())),
+        "{summary}"
+    );
 }

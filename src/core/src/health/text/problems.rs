@@ -85,7 +85,10 @@ impl Problem {
             Details::NoSpace(nodes) => format!("no space on {}", first_names(nodes)),
             Details::NoWorkingDisk(nodes) => format!("no working disk on {}", first_names(nodes)),
             Details::Mirrors(mirrors) => first_names(&Vec::from_iter(mirrors.iter().map(describe_mirror))),
-            Details::MassChanges(changes) => first_names(changes),
+            Details::MassChanges(changes) => {
+                // No other command shows their moments.
+                Vec::from_iter(changes.iter().map(ToString::to_string)).join(", ")
+            }
             Details::Receivers(receivers) => {
                 let describe = |(id, reason): &(String, String)| format!("{id} ({reason})");
                 first_names(&Vec::from_iter(receivers.iter().map(describe)))
@@ -367,7 +370,8 @@ impl ProblemKind {
             }
             Self::MassChange => {
                 "If its owner did not intend that, check their computer for malware, stop its mirror, and undo the \
-                 change before the earlier versions expire. With --delete, that also removes the files added since."
+                 change before the earlier versions expire. With --delete, that also removes the files added since. \
+                 `coordinator status` names the latest 50 folders, and GET /api/v1/mass-changes all of them."
             }
             Self::DrainsBlocked => "Add nodes or space, or run `coordinator node cancel-drain ID`.",
             Self::CertificatesExpire => {
