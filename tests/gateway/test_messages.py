@@ -265,6 +265,18 @@ def test_missed_mirror_sends_one_message(site):
     assert site.network.command("notify", "mirrors")["items"] == []
 
 
+def test_mistyped_receiver_or_mirror_is_not_blamed_on_an_old_coordinator(site):
+    for command, name, hint in (
+        ("forget", "bob/Doc", "notify mirrors"),
+        ("remove", "deadbeef", "notify list"),
+        ("test", "deadbeef", "notify list"),
+    ):
+        result = site.attempt("notify", command, name)
+        assert result.returncode != 0
+        assert hint in result.stderr
+        assert "too old" not in result.stderr
+
+
 def test_mass_overwrite_sends_the_command_that_undoes_it(site):
     folder = "ana/<!channel> it's $HOME/"
     ana = site.network.token("client", "--prefix=ana/")

@@ -102,7 +102,8 @@ pub const fn error_status(error: &ServiceError) -> ErrorStatus {
             StatusCode::GATEWAY_TIMEOUT,
             "deadline exceeded",
         ),
-        ServiceError::NoSuchItem { .. } => failure(Code::NotFound, StatusCode::NOT_FOUND, "not found"),
+        // Clients take a plain "not found" for a route that this release lacks.
+        ServiceError::NoSuchItem { .. } => failure(Code::NotFound, StatusCode::NOT_FOUND, "item not found"),
         ServiceError::NoSuchMember { .. } => {
             domain_error(Code::NotFound, StatusCode::NOT_FOUND, "member not found")
         }
