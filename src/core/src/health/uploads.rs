@@ -246,6 +246,21 @@ impl<'a> Targets<'a> {
             .room(wanted as usize, placement, &is_eligible)
     }
 
+    /// A node whose disk has failed has no space, but it is missing rather than full: purging would not help.
+    fn room_on_working_disks(&self, wanted: u32) -> Room {
+        let candidates = self.facts.nodes.candidates.iter();
+        let failed: BTreeSet<&NodeId> = candidates
+            .filter(|node| node.exclusion(ByteSize::new(1), Purpose::New) == Some(Exclusion::DiskFault))
+            .map(|node| &node.id)
+            .collect();
+        let is_working = |id: &NodeId| self.is_eligible(id) && !failed.contains(id);
+        let placement = self.facts.settings.placement;
+        self.facts
+            .nodes
+            .topology
+            .room(wanted as usize, placement, &is_working)
+    }
+
     /// Returns the number of copies without which a file that wants this many cannot be committed.
     pub(super) fn needed(&self, wanted: u32) -> usize {
         if self.has_uploads {
@@ -257,7 +272,10 @@ impl<'a> Targets<'a> {
 
     fn prospect(&self, wanted: u32, room: Room) -> Prospect {
         let needed = self.needed(wanted);
-        let space = self.judge(room, wanted as usize, needed);
+        let mut space = self.judge(room, wanted as usize, needed);
+        if space.problem_kind() == Some(ProblemKind::SpaceLow) {
+            space = self.judge(self.room_on_working_disks(wanted), wanted as usize, needed);
+        }
         let is_possible = space.grade() < Grade::Unknown;
         // Only a policy lowers the default of `file put`.
         let default_is_too_high = self.has_uploads

@@ -262,6 +262,13 @@ fn rows_of_uploads() -> Vec<Row> {
             ["nodes_full, 2: Too few storage nodes have space for new files: no space on b, c"],
         ),
         row(
+            healthy().only_nodes([store("a"), faulty("b"), store("c")]),
+            [
+                "disk_fault, 1: Storage nodes have a failed, hung or read-only disk, or chunks that are damaged or that they lack permission to read: b",
+                "too_few_nodes, 1: New files get too few copies: 80.0 GiB with only 2 of 3 copies",
+            ],
+        ),
+        row(
             healthy().only_nodes([store("a"), faulty("b")]),
             [
                 "disk_fault, 1: Storage nodes have a failed, hung or read-only disk, or chunks that are damaged or that they lack permission to read: b",
