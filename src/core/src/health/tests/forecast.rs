@@ -133,3 +133,10 @@ fn every_folder_with_a_mass_change_is_named_with_its_command() {
         "{summary}"
     );
 }
+
+#[test]
+fn advice_to_purge_says_when_the_space_returns() {
+    for kind in [ProblemKind::NodesFull, ProblemKind::SpaceLow] {
+        assert!(kind.advice().contains("first backup after"), "{kind:?}");
+    }
+}

@@ -336,7 +336,8 @@ impl ProblemKind {
             Self::NodesFull => {
                 "Add nodes or disks, purge deleted files and earlier versions (`coordinator file purge`), or \
                  abort unfinished uploads (`coordinator file list \
-                 --uploads`). What failed uploads have sent is freed after `coordinator.gc_grace`."
+                 --uploads`). Their space returns with the first backup after `coordinator.gc_grace`, which \
+                 is an hour by default, so this warning lasts until then."
             }
             Self::UploadsFail => {
                 "Start, repair or add storage nodes, or end their maintenance with `coordinator node \
@@ -345,7 +346,8 @@ impl ProblemKind {
             Self::SpaceLow => {
                 "Add nodes or disks, purge deleted files and earlier versions (`coordinator file purge`), or \
                  abort unfinished uploads (`coordinator file list \
-                 --uploads`). What failed uploads have sent is freed after `coordinator.gc_grace`. Each \
+                 --uploads`). Their space returns with the first backup after `coordinator.gc_grace`, which \
+                 is an hour by default, so this warning lasts until then. Each \
                  failure domain needs space; see `coordinator node list`."
             }
             Self::UploadsFailDuringSleep => {
