@@ -95,7 +95,8 @@ fn status_of_the_engine_leads_to_exactly_these_problems() {
         (
             status(|status| status.members[2].healthy = false),
             &[
-                "warning replicas_silent: 1 replica does not respond: r3 | 1 more replica can fail without losing the quorum.",
+                "warning replicas_silent: 1 replica does not respond: r3 | 1 more replica can fail without losing the quorum. \
+                 Start the missing ones. If one is lost for good, run `coordinator cluster remove NAME`, and add another.",
             ],
         ),
         (
@@ -105,7 +106,8 @@ fn status_of_the_engine_leads_to_exactly_these_problems() {
                 status.failure_tolerance = 0;
             }),
             &[
-                "critical replicas_silent: 2 replicas do not respond: r2, r3 | The next failure of a replica makes changes impossible.",
+                "critical replicas_silent: 2 replicas do not respond: r2, r3 | The next failure of a replica makes changes impossible. \
+                 Start the missing ones. If one is lost for good, run `coordinator cluster remove NAME`, and add another.",
             ],
         ),
         (

@@ -5,6 +5,8 @@ use std::time::Duration;
 use super::{counted, join_with_rest};
 use crate::health::ReplicaProblem;
 
+const REVIVE: &str = "Start the missing ones. If one is lost for good, run `coordinator cluster remove NAME`, and add another.";
+
 impl ReplicaProblem {
     /// Returns the description in one line.
     pub fn summary(&self) -> String {
@@ -45,10 +47,12 @@ impl ReplicaProblem {
             Self::LeaderStalled(_) => {
                 "Changes are impossible meanwhile. Check the disk and the network of the leader."
             }
-            Self::Silent { tolerance: 0, .. } => "The next failure of a replica makes changes impossible.",
+            Self::Silent { tolerance: 0, .. } => {
+                return format!("The next failure of a replica makes changes impossible. {REVIVE}");
+            }
             Self::Silent { tolerance, .. } => {
                 let replicas = counted((*tolerance).into(), "more replica");
-                return format!("{replicas} can fail without losing the quorum.");
+                return format!("{replicas} can fail without losing the quorum. {REVIVE}");
             }
             Self::Foreign(_) => {
                 "Clients may reach either cluster. Stop the replicas that are not needed, and delete their \
