@@ -68,6 +68,11 @@ export function problems() {
  */
 function shown({ kind, severity, count, summary, advice }) {
   const health = PROBLEM_HEALTH[kind];
+  if (kind === "mass_change" && summary.includes(": ")) {
+    // Its details have commands, which only the advice shows as code.
+    const end = summary.indexOf(": ");
+    return { level: "notice", title: summary.slice(0, end), advice: escaped(`${summary.slice(end + 2)}. ${advice}`) };
+  }
   return {
     level: severity === "critical" || severity === "notice" ? severity : "warning",
     state: kind === "nodes_dead" ? "inactive" : health,

@@ -47,6 +47,9 @@ function answer(affected, doubt, total) {
   if (problemCount("versions_lost") || problemCount("versions_unavailable")) {
     return ["warning", "Some earlier versions cannot be read", doubt || "`coordinator fsck --unhealthy` lists them."];
   }
+  if (!doubt && problemCount("mass_change")) {
+    return ["warning", "Many files were deleted or replaced", "If nobody intended that, undo it as the notice says."];
+  }
   if (doubt || total === undefined) return ["unknown", "The health of the files is unknown", doubt];
   if (total === 0) return ["unknown", "No files yet", "Store one with `coordinator file put`."];
   if (problemCount("poorly_spread")) {
