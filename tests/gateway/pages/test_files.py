@@ -311,7 +311,9 @@ def test_moment_before_a_mass_replacement_is_offered(page, user):
     page.press("More…", "Show this folder as it was")
     page.shows("Before 20 of 20 files in “work” were deleted or replaced")
     page.picture("mass-change")
-    page.all("dialog .menu button")[0].send_keys(Keys.ENTER)
+    moment = page.all("dialog .moments button")[0]
+    assert moment.value_of_css_property("border-top-color") != "rgba(0, 0, 0, 0)"
+    moment.send_keys(Keys.ENTER)
     page.press("Restore this folder")
     page.shows("Restore 20 files?")
     page.press("Restore")

@@ -233,7 +233,7 @@ async function massChanges(folder) {
     const show = closing(() => goTo({ folder: change.folder, at: change.moment }));
     return button(`Before ${amount} in ${quoted(change.folder)} were deleted or replaced (${when})`, show);
   });
-  return choices.length ? html`<div class="menu">${choices}</div>` : nothing;
+  return choices.length ? html`<div class="moments">${choices}</div>` : nothing;
 }
 
 /** Asks for a moment, and goes there. @param {import("./place.js").Place} place */
