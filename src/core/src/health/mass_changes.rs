@@ -203,8 +203,8 @@ impl VersionSurvey {
     /// A restore replaces and deletes files too, but it is the remedy. The moment before it has the damaged content.
     fn excuse_restores(&mut self) {
         let undone = self.bursts(End::Undone);
-        let restored = self.spans.values().flatten().filter(|span| span.is_restored);
-        let restores: BTreeSet<_> = restored.map(|span| (span.name, span.since)).collect();
+        let returned = self.spans.values().flatten().filter(|span| span.is_restored);
+        let restores: BTreeSet<_> = returned.map(|span| (span.name, span.since)).collect();
         for (folder, spans) in &mut self.spans {
             for span in spans.iter_mut().filter(|span| span.end == End::Loss) {
                 let last_restore = restores.range(..=(span.name, span.until)).next_back();

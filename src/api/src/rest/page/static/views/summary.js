@@ -48,7 +48,7 @@ function answer(affected, doubt, total) {
     return ["warning", "Some earlier versions cannot be read", doubt || "`coordinator fsck --unhealthy` lists them."];
   }
   if (!doubt && problemCount("mass_change")) {
-    return ["warning", "Many files were deleted or replaced", "If nobody intended that, undo it as the notice says."];
+    return ["warning", "Many files were deleted or replaced", "If that was not intended, undo it as the notice says."];
   }
   if (doubt || total === undefined) return ["unknown", "The health of the files is unknown", doubt];
   if (total === 0) return ["unknown", "No files yet", "Store one with `coordinator file put`."];
