@@ -132,6 +132,26 @@ fn describe(error: &smtp::Error) -> String {
         }
         Some(code) => format!("the mail server refuses the message (code {code})"),
         None if error.is_response() => "the server does not speak SMTP; check its port".to_owned(),
-        None => root_cause(error),
+        None => explain(root_cause(error)),
+    }
+}
+
+/// A greeting in plain text looks like a damaged record to TLS.
+fn explain(cause: String) -> String {
+    if cause.contains("InvalidContentType") {
+        return "this port does not begin with TLS; use smtp:// for it, or smtps:// with port 465".to_owned();
+    }
+    cause
+}
+
+#[cfg(test)]
+mod tests {
+    use super::explain;
+
+    #[test]
+    fn tls_to_a_plain_port_names_the_other_scheme() {
+        let cause = "received corrupt message of type InvalidContentType";
+        assert!(explain(cause.to_owned()).contains("use smtp://"));
+        assert_eq!(explain("timed out".to_owned()), "timed out");
     }
 }
