@@ -271,7 +271,9 @@ impl NodeBackups {
         loop {
             self.is_wanted.notified().await;
             let began = clock::now();
-            match self.prepare(settings.clone()).await {
+            let result = self.prepare(settings.clone()).await;
+            let mut pause = clock::since(began) * PAUSE_FACTOR;
+            match result {
                 Ok(new) => {
                     let mut prepared = self.prepared.lock();
                     if prepared.len() == MAX_PREPARED {
@@ -284,10 +286,10 @@ impl NodeBackups {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "Cannot prepare a backup for the storage nodes; trying again");
-                    sleep(RETRY_DELAY).await;
+                    pause += RETRY_DELAY;
                 }
             }
-            sleep(clock::since(began) * PAUSE_FACTOR).await;
+            sleep(pause).await;
         }
     }
 
