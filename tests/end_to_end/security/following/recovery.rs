@@ -105,7 +105,14 @@ async fn dry_run_beside_the_cluster_fetches_a_backup_from_a_node_and_changes_not
         site.addresses(&[1])
     );
     let refusal = site.shell.run(&command).await.unwrap_err();
-    assert!(refusal.contains("the recovery key with which"), "{refusal}");
+    assert!(
+        refusal.contains("n1 has backups, but for another recovery key"),
+        "{refusal}"
+    );
+    assert!(
+        refusal.contains("the CA and the recovery key, of this very cluster"),
+        "{refusal}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
