@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::command::{PAGE, Seen};
+use crate::command::{PAGE, Position, Seen};
 use crate::id::FileId;
 use crate::row::{FileRow, Stamp, Standing, VersionId};
 
@@ -55,6 +55,16 @@ impl Entry {
     /// Names it for a command.
     pub fn seen(&self) -> Seen {
         Seen::of(&self.id, &self.row)
+    }
+}
+
+impl Position {
+    /// Returns the place of a version, given the first two [entries](Stack::entries) of its file.
+    pub fn of(version: &Entry, newest: &[Entry]) -> Self {
+        match newest.first() {
+            Some(first) if first.row.version_id() != version.row.version_id() => Self::Below(first.seen()),
+            _ => Self::Top(newest.get(1).map(Entry::seen)),
+        }
     }
 }
 

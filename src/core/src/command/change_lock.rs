@@ -39,6 +39,9 @@ impl ChangeLock {
     pub(super) fn decide(&self, view: &View, context: &Context) -> Result<Effects, Rejection> {
         let id = &self.version.row;
         let old = self.version.find(view)?;
+        if old.is_marker() {
+            return Err(Rejection::missing(id));
+        }
         let editions = Editions::of(id, &view.policies, context);
         let mut lock = old.lock();
         let adds_hold = self.is_held == Some(true) && !lock.is_held;

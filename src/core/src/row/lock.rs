@@ -20,7 +20,7 @@ pub enum LockMode {
     /// An operator who asks for that.
     #[default]
     Governance,
-    /// Nobody.
+    /// No one.
     Compliance,
 }
 
@@ -114,7 +114,7 @@ impl Lock {
                 format!("its governance lock lasts for another {left}, and only an operator can bypass it")
             }
             LockMode::Compliance => {
-                format!("its compliance lock lasts for another {left}, and nobody can shorten it")
+                format!("its compliance lock lasts for another {left}, and no one can shorten it")
             }
         }
     }

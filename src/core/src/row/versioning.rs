@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{LockMode, Policies};
 use crate::units::Millis;
 
-/// Malware could otherwise fill the network with data that nobody can remove for decades.
+/// Malware could otherwise fill the network with data that no one can remove for decades.
 const DEFAULT_MAX_LOCK: Millis = Millis::from_seconds(366 * 86_400);
 
 /// How far a folder takes part in S3's versioning.

@@ -224,6 +224,7 @@ golden!(commands, "command", Command {
         lifetimes: Some(Lifetimes { deleted: Millis::new(1), upload: Millis::new(2) }),
     }),
     Command::ChangePolicy(_) => Command::ChangePolicy(ChangePolicy {
+        versions: zephyrfs_core::row::VersionChange::default(),
         prefix: "photos/".to_owned(),
         copies: Some(Some(4)),
         keep_deleted: Some(None),
@@ -279,6 +280,13 @@ golden!(commands, "command", Command {
         digests: "d".to_owned(),
         part: "p".into(),
     }),
+    Command::MarkDeleted(_) => Command::MarkDeleted(zephyrfs_core::command::MarkDeleted {
+        deletion: DeleteFile { file: "a".into(), keep_for: Millis::new(3) },
+        hash: Some("h".into()),
+        may_be_missing: true,
+    }),
+    Command::WithdrawVersion(_) => Command::WithdrawVersion(crate::versions::withdrawal()),
+    Command::ChangeLock(_) => Command::ChangeLock(crate::versions::lock_change()),
 });
 
 golden!(restores_of_earlier_names, "restore_17", ComposeFile {
@@ -449,9 +457,11 @@ golden!(responses, "response", Response {
     Response::UploadBegun { .. } => Response::UploadBegun {
         chunks: vec![UploadTargets { stored: vec![node("node-1")], assigned: vec![node("node-2")], is_waiting: true }],
     },
-    Response::FilePromoted { .. } => Response::FilePromoted { outcome: FileOutcome::Replaced },
+    Response::FilePromoted { .. } => Response::FilePromoted { outcome: FileOutcome::Replaced, version: None },
     Response::FilesDiscarded { .. } => Response::FilesDiscarded { files: 300 },
     Response::PoliciesChanged => Response::PoliciesChanged,
+    Response::FileMarked { .. } => Response::FileMarked { version: zephyrfs_core::row::VersionId::Null },
+    Response::VersionChanged => Response::VersionChanged,
 });
 
 golden!(file_outcomes, "file_outcome", FileOutcome {
@@ -525,6 +535,10 @@ golden!(rejections, "rejection", Rejection {
     Rejection::StaleKey { .. } => Rejection::StaleKey { file: "f".into() },
     Rejection::UserNotFound { .. } => Rejection::UserNotFound { name: "n".into() },
     Rejection::UserUnchanged { .. } => Rejection::UserUnchanged { reason: "r".into() },
+    Rejection::Locked { .. } => Rejection::Locked { reason: "r".into() },
+    Rejection::NotLockable { .. } => Rejection::NotLockable { file: "f".into() },
+    Rejection::LockInPast { .. } => Rejection::LockInPast { file: "f".into() },
+    Rejection::VersionsChanged { .. } => Rejection::VersionsChanged { file: "f".into() },
 });
 
 #[test]

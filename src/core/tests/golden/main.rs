@@ -14,3 +14,4 @@ mod keys;
 mod log;
 mod rows;
 mod users;
+mod versions;

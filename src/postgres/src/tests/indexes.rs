@@ -184,6 +184,7 @@ async fn statements_read_few_rows_of_large_tables() {
     random_commands(&engine, &mut runner).await;
     // The random commands may have left a quota for all files. The copies keep the policy from being empty.
     let no_quota = ChangePolicy {
+        versions: zephyrfs_core::row::VersionChange::default(),
         prefix: String::new(),
         copies: Some(Some(3)),
         keep_deleted: None,

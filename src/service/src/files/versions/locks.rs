@@ -103,8 +103,7 @@ impl Files {
         loop {
             let target = if let Some(version) = version {
                 let At { index, value } = self.find_version(&file, version, &context).await?;
-                let with_content = value.filter(|entry| !entry.row.is_marker());
-                with_content.ok_or_else(|| no_version(&file, index))?
+                value.ok_or_else(|| no_version(&file, index))?
             } else {
                 let (current, index) = self.current_entry(&file, &context).await?;
                 let rejection = Rejection::missing(&file);

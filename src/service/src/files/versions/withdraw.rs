@@ -118,20 +118,16 @@ impl Files {
     ) -> Result<Command, ServiceError> {
         let file = target.id.public();
         let is_null = target.row.version_id() == VersionId::Null;
-        let is_other = |entry: &&Entry| entry.row.version_id() != target.row.version_id();
+        let is_other = |entry: &Entry| entry.row.version_id() != target.row.version_id();
         let mut hidden = Vec::new();
         let (current, _) = self.current_entry(&file, context).await?;
         // Below the current file, the other rows do not matter.
-        let mut newest = Vec::from_iter(current.filter(|current| !is_null && is_other(&current)));
+        let mut newest = Vec::from_iter(current.filter(|current| !is_null && is_other(current)));
         if newest.is_empty() {
             let stack = self.read_stack(&file, None, 2, context).await?.value;
             newest = stack.entries();
             hidden.extend(stack.hidden().iter().filter(|_| is_null).cloned());
         }
-        let position = match newest.first().filter(is_other) {
-            Some(newer) => Position::Below(newer.seen()),
-            None => Position::Top(newest.get(1).map(Entry::seen)),
-        };
         // Before data version 17, no file has a second version.
         if !self.base.has_version(Version::LOCKS) {
             let keep_for = self.keep_for();
@@ -139,7 +135,7 @@ impl Files {
         }
         Ok(Command::WithdrawVersion(WithdrawVersion {
             version: target.seen(),
-            position,
+            position: Position::of(target, &newest),
             hidden,
             keep_for: self.keep_for(),
             authority,
