@@ -21,11 +21,12 @@ use zephyrfs_core::row::capability::{
 };
 use zephyrfs_core::row::{
     AfterDrain, Allowance, Attributes, Connectivity, DataSettings, DiskFault, FileKind, Fingerprint, Form,
-    Metadata, NewRow, NodeStats, Shard, TaskReason, TokenDraft, TokenKind,
+    Metadata, NewRow, NodeStats, Shard, TaskReason, TokenDraft, TokenKind, VersionChange,
 };
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
 
 use super::sample_ids::{self, CHUNK_COUNT, chunk, file, key, node, some_chunk, some_chunks};
+use super::versions::{self, VersionAction};
 
 /// Time after which a silent node becomes inactive.
 const INACTIVE_AFTER: Millis = Millis::new(5_000);
@@ -35,6 +36,8 @@ const INACTIVE_AFTER: Millis = Millis::new(5_000);
 #[expect(clippy::large_enum_variant, reason = "most actions are commands")]
 pub(super) enum Action {
     Command(Command),
+    /// A command on a listed version.
+    Version(VersionAction),
     /// Expires nodes that have been silent for this long.
     ExpireNodes {
         nodes: Vec<NodeId>,
@@ -182,6 +185,17 @@ pub(super) fn staged() -> impl Strategy<Value = Action> {
     ]
 }
 
+/// Mostly listed versions and locks.
+pub(super) fn versioned() -> impl Strategy<Value = Action> {
+    prop_oneof![
+        12 => versions::action(),
+        6 => small_file().prop_map(Action::Command),
+        2 => delete_file(file()),
+        2 => update_cluster(),
+        8 => stages(),
+    ]
+}
+
 fn stages() -> impl Strategy<Value = Action> {
     prop_oneof![
         5 => begin_upload().prop_map(|begin| Action::Command(Command::BeginUpload(begin))),
@@ -267,6 +281,7 @@ fn change_policy() -> impl Strategy<Value = Action> {
             keep_deleted,
             quota,
             history_budget: None,
+            versions: VersionChange::default(),
         }))
     })
 }
@@ -791,6 +806,6 @@ fn change() -> impl Strategy<Value = LocationChange> {
 }
 
 /// A time span: zero or a few steps of the clock.
-fn span() -> impl Strategy<Value = Millis> + Clone {
+pub(super) fn span() -> impl Strategy<Value = Millis> + Clone {
     prop_oneof![1 => Just(0_u64), 3 => 1..60_000_u64].prop_map(Millis::new)
 }

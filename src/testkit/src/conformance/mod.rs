@@ -12,6 +12,7 @@ mod runner;
 mod sample_ids;
 mod sequence;
 mod subject;
+mod versions;
 
 pub use changes::in_order_of_ids;
 pub use runner::{Failure, check, run, run_with};

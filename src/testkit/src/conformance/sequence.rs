@@ -43,7 +43,8 @@ pub fn sequences() -> impl Strategy<Value = Sequence> {
     let small = (opening(), vec(step(actions::small()), 0..60));
     let large = (opening(), vec(step(actions::large()), 0..25));
     let staged = (opening(), vec(step(actions::staged()), 0..60));
-    prop_oneof![15 => small, 5 => staged, 1 => large].prop_map(|(mut steps, more)| {
+    let versioned = (opening(), vec(step(actions::versioned()), 0..60));
+    prop_oneof![15 => small, 5 => staged, 4 => versioned, 1 => large].prop_map(|(mut steps, more)| {
         steps.extend(more);
         Sequence(resolve(steps))
     })
@@ -94,6 +95,7 @@ fn command(action: Action, now: Timestamp, model: &Model) -> Command {
     let ago = |span: Millis| now.minus(span);
     match action {
         Action::Command(command) => command,
+        Action::Version(action) => action.command(now, model),
         Action::ExpireNodes { nodes, silent_for } => Command::ExpireNodes(ExpireNodes {
             nodes,
             silent_since: ago(silent_for),

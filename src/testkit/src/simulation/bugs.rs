@@ -1,10 +1,12 @@
 //! Bugs that tests plant in the coordinator, to show that the checker finds them.
 
-use zephyrfs_core::Command;
 use zephyrfs_core::command::{DiscardFiles, UpdateCluster};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::model::Model;
+use zephyrfs_core::row::FileRow;
+use zephyrfs_core::store::RowStore as _;
+use zephyrfs_core::{Command, Mutation};
 
 /// A fault of the coordinator's rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,6 +15,8 @@ pub enum Bug {
     RegistersWithoutGate,
     /// Versions end with the next heartbeat.
     ExpiresAtOnce,
+    /// Versions lose their locks with the next heartbeat.
+    LosesLocks,
     /// Garbage does not wait for backups.
     IgnoresBackups,
     /// Surplus copies are never deleted.
@@ -35,6 +39,15 @@ impl Bug {
                     files: vec![version],
                     lifetimes: None,
                 });
+            }
+            (Self::LosesLocks, Command::RecordHeartbeats(_), _) => {
+                let unlock = |(id, row): (&FileId, &FileRow)| {
+                    let mut row = row.clone();
+                    row.provenance.edition.take()?;
+                    (!id.is_current()).then(|| Mutation::PutFile(id.clone(), row))
+                };
+                let unlocked: Vec<_> = model.files().iter().filter_map(unlock).collect();
+                model.write(&unlocked).unwrap();
             }
             (Self::IgnoresBackups, Command::UpdateCluster(UpdateCluster::BackedUp(at)), _) => *at = None,
             (Self::KeepsSurplus, Command::AssignVerifications(assign), _) => {

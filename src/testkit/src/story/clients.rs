@@ -95,6 +95,7 @@ impl<W: World> Story<'_, W> {
             // Foreign programs name chunks after their file, so they share none, and two writers would mix their content.
             _ if self.plan.is_foreign => return Ok(false),
             (Kind::Tamper, Some(id), _) => return self.tamper(id, dice).await,
+            (Kind::Lock, Some(id), _) => return self.lock(id).await,
             (Kind::Move | Kind::Copy | Kind::Expire, Some(id), _) => {
                 return Ok(self.copy(kind, id, new, dice).await);
             }

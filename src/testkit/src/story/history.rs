@@ -13,16 +13,25 @@ use super::ledger::{Copies, Ledger, Version};
 use super::recovery::{items, text};
 use super::{Dice, Finding, Kind, Property, Story, TIMEOUT, World, chunk_size, hash};
 
+/// Heartbeat intervals by which a lock outlasts the default retention.
+const LOCK_BEATS: u32 = 20;
+/// The coordinator takes a clock that jumps by a few seconds for time that has passed.
+const UNNOTICED_JUMPS: Duration = Duration::from_secs(30);
+
 #[derive(Debug, Default)]
 pub(super) struct History {
     /// The versions of each file, with the last time at which each was certainly current.
     versions: BTreeMap<String, Vec<(Version, Instant)>>,
+    /// The locked version of each file, with a time at which its lock has certainly not ended.
+    locked: BTreeMap<String, (Version, Instant)>,
     /// Every retention that an operator has asked for, with its prefix. A request without an answer counts too.
     retentions: Vec<(String, Duration)>,
     /// Acknowledged chunks of the files that are current in the newest backup.
     backed_up: BTreeSet<String>,
     /// Ids that may name a file which a client has described wrongly.
     tampered: BTreeSet<String>,
+    /// Some file may have been locked.
+    has_locks: bool,
 }
 
 impl History {
@@ -33,12 +42,20 @@ impl History {
     /// Forgets all promises, because the coordinator has returned to an earlier state.
     pub(super) fn roll_back(&mut self) {
         self.versions.clear();
+        self.locked.clear();
         self.backed_up.clear();
     }
 
     /// Stops expecting that backups can rely on the chunks that match.
     pub(super) fn excuse_backup(&mut self, is_excused: impl Fn(&str) -> bool) {
         self.backed_up.retain(|chunk| !is_excused(chunk));
+    }
+
+    /// Returns the versions that must still exist.
+    fn promised(&self) -> impl Iterator<Item = (&String, &Version)> {
+        let kept = self.versions.iter();
+        let kept = kept.flat_map(|(id, versions)| versions.iter().map(move |(version, _)| (id, version)));
+        kept.chain(self.locked.iter().map(|(id, (version, _))| (id, version)))
     }
 
     fn observe(&mut self, ledger: &Ledger) {
@@ -57,6 +74,7 @@ impl History {
 
     /// Forgets the versions whose time may be over within `margin`.
     fn expire(&mut self, default: Duration, margin: Duration) {
+        self.locked.retain(|_, (_, end)| Instant::now() + margin < *end);
         self.versions.retain(|id, versions| {
             let asked = self
                 .retentions
@@ -148,12 +166,8 @@ impl<W: World> Story<'_, W> {
         self.history.backed_up = backed_up;
 
         let is_gone = |chunk: &&String| !copies.contains_key(*chunk) && !self.ledger.was_damaged(chunk);
-        for (id, versions) in &self.history.versions {
-            if let Some(chunk) = versions
-                .iter()
-                .flat_map(|(version, _)| &version.chunks)
-                .find(is_gone)
-            {
+        for (id, version) in self.history.promised() {
+            if let Some(chunk) = version.chunks.iter().find(is_gone) {
                 return Property::Kept.fails("a chunk of a version is gone", format!("{chunk} of {id}"));
             }
         }
@@ -164,7 +178,7 @@ impl<W: World> Story<'_, W> {
     }
 
     fn forget_expired_versions(&mut self) {
-        // While a clock is wrong, the checker cannot tell the age that the coordinator sees.
+        // While a clock is wrong, the checker cannot tell the age that the coordinator sees. Locks must hold even then.
         if self.faults.iter().any(|(_, kind, _)| *kind == Kind::ClockJump) {
             self.history.versions.clear();
         }
@@ -190,9 +204,9 @@ impl<W: World> Story<'_, W> {
         };
         // The requests took time.
         self.forget_expired_versions();
-        let mut promised = self.history.versions.get(id).into_iter().flatten();
-        match promised.find(|(version, _)| !found.iter().any(|file| describes(file, version))) {
-            Some((version, _)) => {
+        let mut promised = self.history.promised().filter(|(other, _)| *other == id);
+        match promised.find(|(_, version)| !found.iter().any(|file| describes(file, version))) {
+            Some((_, version)) => {
                 let details = format!("{} of {id}", hash(&version.content));
                 Property::Kept.fails("a version has ended early", details)
             }
@@ -253,6 +267,60 @@ impl<W: World> Story<'_, W> {
                 .await;
         }
         self.check_versions(&id).await.map(|()| true)
+    }
+
+    /// Locks a file, and tries to end it in every way that an operator has. Returns false if it is not certainly locked.
+    pub(super) async fn lock(&mut self, id: String) -> Result<bool, Finding> {
+        let [version] = &self.ledger.files[&id].clone()[..] else {
+            return Ok(false);
+        };
+        self.note(format!("Lock {id}"));
+        self.clients.leave_alone(id.clone(), self.beat);
+        self.history.has_locks = true;
+        let prefix = format!("{id}*");
+        let end = Instant::now() + self.lock_time() - UNNOTICED_JUMPS;
+        let lock = json!({"lock_mode": "compliance", "lock_for": format!("{}s", self.lock_time().as_secs())});
+        let renewal = json!({"file_id": id, "sources": [{"file_id": id}], "new_version": {}});
+        if !self
+            .order(&["policies"], json!({"prefix": prefix, "versions": lock}))
+            .await
+            || !self.order(&["compositions"], renewal).await
+        {
+            return Ok(false);
+        }
+        self.ledger.files.remove(&id);
+        self.history.versions.remove(&id);
+        self.history.locked.insert(id.clone(), (version.clone(), end));
+
+        let weaker =
+            json!({"prefix": prefix, "keep_deleted": "0s", "versions": {"lock_mode": "", "lock_for": ""}});
+        self.order(&["policies"], weaker).await;
+        let removal = json!({"file_id": id, "retention": {}, "bypass_governance": true});
+        self.order(&["locks"], removal).await;
+        let withdrawal =
+            json!({"versions": [{"file_id": id, "version_id": "null"}], "bypass_governance": true});
+        self.order(&["versions", "withdraw"], withdrawal).await;
+        if let Err(error) = self.delete(&id).await {
+            self.note(format!("the file may stay: {error}"));
+        }
+        // A purge also reaches the history of earlier names, which has its own promises.
+        if !self.report.happened.contains(&Kind::Move) {
+            let purge = json!({"file_id": id, "bypass_governance": true});
+            self.order(&["deleted-files", "purge"], purge).await;
+        }
+        self.check_versions(&id).await.map(|()| true)
+    }
+
+    fn lock_time(&self) -> Duration {
+        self.world.policy().gc_grace + self.beat * LOCK_BEATS + UNNOTICED_JUMPS
+    }
+
+    /// Waits until the last lock has ended. Downtime does not count for a lock, and a restore starts it again.
+    pub(super) async fn outlast_locks(&mut self) -> Result<(), Finding> {
+        if !self.history.has_locks {
+            return Ok(());
+        }
+        self.wait_until(Instant::now() + self.lock_time()).await
     }
 
     async fn remove_locations(&mut self, chunk: &str) {

@@ -138,6 +138,8 @@ pub enum Kind {
     Tamper,
     /// The versions of a deleted or replaced file are looked up
     ReadHistory,
+    /// A file is locked, and then an operator tries to destroy it
+    Lock,
     /// A node is drained, and switched off when the coordinator allows it
     Drain,
     /// The same, and the node is unregistered
@@ -176,7 +178,7 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds that [`Plan::with_history`] adds.
-    pub const ABOUT_HISTORY: [Self; 3] = [Self::FailingBackups, Self::Tamper, Self::ReadHistory];
+    pub const ABOUT_HISTORY: [Self; 4] = [Self::FailingBackups, Self::Tamper, Self::Lock, Self::ReadHistory];
 
     /// Returns all kinds.
     pub fn all() -> Vec<Self> {
@@ -355,7 +357,7 @@ impl Plan {
     /// Adds two rounds in which files are deleted and replaced, with these kinds around them.
     #[must_use]
     pub fn with_history(mut self, kinds: &[Kind]) -> Self {
-        use Kind::{Delete, FailingBackups, ReadHistory, Replace, Tamper};
+        use Kind::{Delete, FailingBackups, Lock, ReadHistory, Replace, Tamper};
         let end = self.events.last().map_or(0.0, |event| event.at);
         if kinds.is_empty() || end < 1.0 {
             return self;
@@ -363,7 +365,7 @@ impl Plan {
         let mut dice = Dice::seed_from_u64(!self.seed);
         for _ in 0..2 {
             let mut at = dice.random_range(end / 4.0..end);
-            for kind in [FailingBackups, Replace, Delete, Tamper, ReadHistory] {
+            for kind in [FailingBackups, Replace, Delete, Tamper, Lock, ReadHistory] {
                 at += dice.random_range(0.0..3.0);
                 let event = Event {
                     kind,

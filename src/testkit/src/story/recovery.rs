@@ -130,6 +130,7 @@ impl<W: World> Story<'_, W> {
             }
         }
         self.delete_doubtful_files().await?;
+        self.outlast_locks().await?;
         if !self.ledger.orphans.is_empty() {
             let policy = self.world.policy();
             self.wait_until(Instant::now() + (policy.quarantine + policy.gc_grace) * 2)

@@ -93,6 +93,12 @@ fn sequences_produce_every_response_and_rejection() {
         "WrongSize",
         "VersionNotFound",
         "CannotCompose",
+        "FileMarked",
+        "VersionChanged",
+        "Locked",
+        "NotLockable",
+        "LockInPast",
+        "VersionsChanged",
     ];
     let mut runner = TestRunner::deterministic();
     let mut seen: BTreeSet<String> = BTreeSet::new();

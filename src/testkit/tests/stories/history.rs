@@ -9,10 +9,11 @@ use crate::scene::{MINUTE, Scene, plan_of, play};
 
 #[test]
 fn planted_bugs_are_detected() {
-    use Kind::{Delete, FailingBackups, Put, ReadHistory, Tamper};
+    use Kind::{Delete, FailingBackups, Lock, Put, ReadHistory, Tamper};
     let tampering = [[Put; 9], [Tamper; 9]].concat();
     for (bug, kinds, property) in [
         (Bug::RegistersWithoutGate, &tampering[..], Property::Kept),
+        (Bug::LosesLocks, &[Put, Put, Lock], Property::Kept),
         (
             Bug::ExpiresAtOnce,
             &[Put, Put, Delete, ReadHistory],

@@ -18,4 +18,5 @@ mod scripted;
 mod shard_outages;
 mod shards;
 mod traffic;
+mod versions;
 mod volunteers;
