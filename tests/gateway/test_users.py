@@ -167,6 +167,33 @@ def test_removal_asks_about_the_files_and_a_successor_needs_consent(network, gat
     assert "has files" not in refusal
 
 
+@pytest.mark.parametrize("mode", ["governance", "compliance"])
+def test_lock_of_a_policy_outlasts_the_user_the_retention_and_a_purge(network, anna, name, mode):
+    network.command("policy", "set", name, "--lock-for=1h", f"--lock-mode={mode}")
+    anna.put("backup", b"hers")
+    assert "--allow-weaker-policy" in attempt(network, "file", "move", f"{name}/backup", f"{name}-unlocked").stderr
+    network.command("user", "remove", name, "--files=delete")
+    network.command("policy", "set", name, "--keep-deleted=0s", "--lock-for=default", "--yes")
+    for target in (f"{name}/", f"{name}/backup"):
+        purge = attempt(network, "file", "purge", target, "--yes")
+        assert purge.returncode != 0
+        assert "locks keep 1 version" in purge.stderr
+
+    bypass = attempt(network, "file", "purge", f"{name}/", "--yes", "--bypass-governance")
+    restore = attempt(network, "file", "restore", f"{name}/backup")
+    assert [bypass.returncode == 0, restore.returncode == 0] == [mode == "governance", mode == "compliance"]
+
+
+def test_shorter_listing_of_versions_needs_a_confirmation(network, anna, name):
+    network.command("policy", "set", name, "--versioning=on")
+    anna.put("notes", b"one")
+    anna.put("notes", b"two")
+    assert " never " in attempt(network, "file", "list", f"{name}/", "--deleted", "--output=table").stdout
+    assert "1 version (3 B) would be destroyed" in attempt(network, "policy", "set", name, "--keep-versions=1d").stderr
+    changed = network.command("policy", "set", name, "--keep-versions=1d", "--yes")
+    assert set(changed["policy"]["versions"]) == {"versioning", "keep_versions"}
+
+
 def test_mirrors_are_watched_until_the_last_user_of_their_folder_is_removed(network, gateway, anna, name):
     def watched():
         mirrors = network.command("notify", "mirrors")["items"]

@@ -66,9 +66,8 @@ fn permitted(operation: &str) -> &'static [&'static str] {
     match operation {
         "RegisterFile" | "RegisterFiles" | "BeginUploads" | "BeginCheckedUpload" | "CommitUploads"
         | "AbortUpload" | "ComposeFile" | "ChangeFiles" => &["client", "limited", "n1", "operator"],
-        "AnnounceMirror" | "ForgetMirror" | "DeleteFile" | "RestoreFile" | "RenameKeys" | "ReplaceKey" => {
-            &["client", "limited", "operator"]
-        }
+        "AnnounceMirror" | "ForgetMirror" | "DeleteFile" | "RestoreFile" | "WithdrawVersions"
+        | "ChangeLock" | "RenameKeys" | "ReplaceKey" => &["client", "limited", "operator"],
         "RegisterNode"
         | "UnregisterNode"
         | "NodeHeartbeat"

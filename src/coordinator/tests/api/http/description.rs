@@ -136,6 +136,8 @@ async fn request_body_examples_are_valid_requests() {
         ("/api/v1/compositions", "post", "", 404),
         ("/api/v1/file-changes", "post", "", 200),
         ("/api/v1/file-lookups", "post", "", 200),
+        ("/api/v1/versions/withdraw", "post", "", 200),
+        ("/api/v1/locks", "post", "", 404),
         ("/api/v1/policies", "post", "", 200),
         ("/api/v1/nodes/{id}/maintenance", "post", "node-1", 200),
         // No other node can store the copies of this one.
