@@ -94,7 +94,7 @@ pub(crate) struct VersionArgs {
     /// Lock each new version for this time, such as 30d; it can be replaced or deleted, but stays restorable; 0s for no lock
     #[arg(long, value_name = "DURATION", value_parser = lifetime, group = "settings")]
     lock_for: Option<String>,
-    /// Operators can bypass a governance lock, which is the default; nobody can end a compliance lock early
+    /// Operators can bypass a governance lock, which is the default; no one can end a compliance lock early
     #[arg(long, value_parser = ["governance", "compliance", DEFAULT], group = "settings")]
     lock_mode: Option<String>,
     /// Show earlier versions to S3 clients, and keep them; `lockable` also lets clients lock them
