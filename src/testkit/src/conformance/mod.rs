@@ -16,5 +16,5 @@ mod versions;
 
 pub use changes::in_order_of_ids;
 pub use runner::{Failure, check, run, run_with};
-pub use sequence::{Sequence, sequences};
+pub use sequence::{Sequence, sequences, unversioned_sequences, versioned_sequences};
 pub use subject::StoreUnderTest;

@@ -37,17 +37,31 @@ impl Sequence {
     }
 }
 
-/// Random sequences that begin by registering a few nodes. A few have files whose release takes several pages.
+/// Random sequences that begin by registering a few nodes.
 pub fn sequences() -> impl Strategy<Value = Sequence> {
-    let opening = || vec(step(actions::register_node()), 2..5);
+    prop_oneof![5 => unversioned_sequences(), 1 => versioned_sequences()]
+}
+
+/// Those without versioning and locks. A few have files whose release takes several pages.
+pub fn unversioned_sequences() -> impl Strategy<Value = Sequence> {
     let small = (opening(), vec(step(actions::small()), 0..60));
     let large = (opening(), vec(step(actions::large()), 0..25));
     let staged = (opening(), vec(step(actions::staged()), 0..60));
-    let versioned = (opening(), vec(step(actions::versioned()), 0..60));
-    prop_oneof![15 => small, 5 => staged, 4 => versioned, 1 => large].prop_map(|(mut steps, more)| {
-        steps.extend(more);
-        Sequence(resolve(steps))
-    })
+    prop_oneof![15 => small, 5 => staged, 1 => large].prop_map(joined)
+}
+
+/// Those that are mostly about listed versions and locks.
+pub fn versioned_sequences() -> impl Strategy<Value = Sequence> {
+    (opening(), vec(step(actions::versioned()), 0..60)).prop_map(joined)
+}
+
+fn opening() -> impl Strategy<Value = Vec<Step>> {
+    vec(step(actions::register_node()), 2..5)
+}
+
+fn joined((mut steps, more): (Vec<Step>, Vec<Step>)) -> Sequence {
+    steps.extend(more);
+    Sequence(resolve(steps))
 }
 
 /// An action, and the change of the leader's clock before it.

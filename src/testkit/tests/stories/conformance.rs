@@ -14,7 +14,9 @@ use zephyrfs_core::row::{NodeStatus, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::view::{ReadSet, View};
-use zephyrfs_testkit::conformance::{StoreUnderTest, run, run_with, sequences};
+use zephyrfs_testkit::conformance::{
+    StoreUnderTest, run, run_with, unversioned_sequences, versioned_sequences,
+};
 
 #[test]
 fn model_keeps_every_invariant() {
@@ -93,12 +95,6 @@ fn sequences_produce_every_response_and_rejection() {
         "WrongSize",
         "VersionNotFound",
         "CannotCompose",
-        "FileMarked",
-        "VersionChanged",
-        "Locked",
-        "NotLockable",
-        "LockInPast",
-        "VersionsChanged",
     ];
     let mut runner = TestRunner::deterministic();
     let mut seen: BTreeSet<String> = BTreeSet::new();
@@ -106,7 +102,7 @@ fn sequences_produce_every_response_and_rejection() {
         if seen.len() == expected.len() {
             break;
         }
-        let sequence = sequences().new_tree(&mut runner).unwrap().current();
+        let sequence = unversioned_sequences().new_tree(&mut runner).unwrap().current();
         let mut model = Model::default();
         for (index, envelope) in sequence.steps() {
             seen.insert(match model.apply(envelope, index) {
@@ -153,6 +149,31 @@ fn sequences_produce_every_response_and_rejection() {
         }
     }
     assert_eq!(seen, expected.map(str::to_owned).into());
+}
+
+#[test]
+fn versioned_sequences_produce_the_outcomes_of_versions_and_locks() {
+    let outcomes = [
+        "FileMarked",
+        "VersionChanged",
+        "Locked",
+        "NotLockable",
+        "LockInPast",
+        "VersionsChanged",
+    ];
+    let mut missing = BTreeSet::from(outcomes.map(str::to_owned));
+    let mut runner = TestRunner::deterministic();
+    for _ in 0..100 {
+        let sequence = versioned_sequences().new_tree(&mut runner).unwrap().current();
+        let mut model = Model::default();
+        for (index, envelope) in sequence.steps() {
+            let outcome = model.apply(envelope, index);
+            let name = outcome.map_or_else(|rejection| variant(&rejection), |response| variant(&response));
+            assert_ne!(name, "Protected", "{envelope:?}");
+            missing.remove(&name);
+        }
+    }
+    assert_eq!(missing, BTreeSet::new());
 }
 
 /// A fault of a store.
