@@ -225,7 +225,7 @@ async fn common_parameters_and_headers_are_described() {
             }
         }
     }
-    assert_eq!(reads, 35);
+    assert_eq!(reads, 37);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -189,19 +189,19 @@ fn publicity(name: &str) -> Result<Option<Publicity>, ServiceError> {
 )]
 fn clearable<T>(
     field: &str,
-    text: Option<String>,
+    text: Option<&str>,
     parse: impl Fn(&str) -> Option<T>,
     problem: &str,
 ) -> Result<Option<Option<T>>, ServiceError> {
-    match text.as_deref() {
+    match text {
         None => Ok(None),
         Some("") => Ok(Some(None)),
         Some(text) => parse(text).map_or_else(|| invalid(field, problem), |value| Ok(Some(Some(value)))),
     }
 }
 
-fn version_change(settings: wire::VersionSettings) -> Result<VersionChange, ServiceError> {
-    let span = |field, text| {
+fn version_change(settings: &wire::VersionSettings) -> Result<VersionChange, ServiceError> {
+    let span = |field, text: Option<&str>| {
         let parse = |text: &str| {
             duration::parse(text)
                 .filter(|span| *span <= MAX_KEEP)
@@ -217,19 +217,19 @@ fn version_change(settings: wire::VersionSettings) -> Result<VersionChange, Serv
     Ok(VersionChange {
         versioning: clearable(
             "versions.versioning",
-            settings.versioning,
+            settings.versioning.as_deref(),
             Versioning::named,
             "must be on, lockable, suspended or off",
         )?,
-        keep_versions: span("versions.keep_versions", settings.keep_versions)?,
-        lock_for: span("versions.lock_for", settings.lock_for)?,
+        keep_versions: span("versions.keep_versions", settings.keep_versions.as_deref())?,
+        lock_for: span("versions.lock_for", settings.lock_for.as_deref())?,
         lock_mode: clearable(
             "versions.lock_mode",
-            settings.lock_mode,
+            settings.lock_mode.as_deref(),
             LockMode::named,
             "must be governance or compliance",
         )?,
-        max_lock: span("versions.max_lock", settings.max_lock)?,
+        max_lock: span("versions.max_lock", settings.max_lock.as_deref())?,
     })
 }
 
@@ -253,7 +253,7 @@ pub(crate) fn policy_change(
         history_budget,
         versions,
     } = change;
-    let versions = version_change(versions.unwrap_or_default())?;
+    let versions = version_change(&versions.unwrap_or_default())?;
     if requested.is_none()
         && keep_deleted.is_none()
         && quota.is_none()
