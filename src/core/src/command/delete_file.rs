@@ -107,15 +107,15 @@ impl DeleteWithFolder {
     }
 }
 
-/// Deletes a file as S3 does, and names the marker that follows.
+/// Deletes a file as S3 does: with versioning, even a file that does not exist gets a marker, and the response names it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MarkDeleted {
     /// The deletion.
     pub deletion: DeleteFile,
     /// As [`DeleteFileIf::hash`].
     pub hash: Option<ContentHash>,
-    /// A file that does not exist gets a marker too.
-    pub may_be_missing: bool,
+    /// The proposer found no such file, so the command will only add a row.
+    pub was_missing: bool,
 }
 
 impl MarkDeleted {
@@ -124,7 +124,7 @@ impl MarkDeleted {
         let mut effects = if let Some(hash) = self.hash.clone() {
             let deletion = self.deletion.clone();
             DeleteFileIf { deletion, hash }.decide(id, view, context)?
-        } else if view.files.contains_key(file) || !self.may_be_missing {
+        } else if view.files.contains_key(file) {
             self.deletion.decide(id, view, context)?
         } else {
             let mut draft = Draft::new(view, context);

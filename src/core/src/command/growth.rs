@@ -15,7 +15,7 @@ impl Command {
                     || matches!(&command.change, NamedChange::Keys(change) if change.adds_key())
                     || matches!(&command.change, NamedChange::User(change) if matches!(change.step, UserStep::Grant { by: Some(_), .. }))
             }
-            Self::MarkDeleted(command) => command.may_be_missing,
+            Self::MarkDeleted(command) => command.was_missing,
             Self::RegisterNode(_)
             | Self::UnregisterNode(_)
             | Self::SetNodeState(_)

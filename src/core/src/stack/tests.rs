@@ -131,7 +131,7 @@ impl Bucket {
         let command = MarkDeleted {
             deletion,
             hash: None,
-            may_be_missing: true,
+            was_missing: false,
         };
         self.0.apply(Command::MarkDeleted(command)).unwrap();
     }
@@ -268,6 +268,15 @@ fn version_that_expires_from_the_list_stays_for_the_retention_too() {
     assert!(bucket.listed().is_empty() && bucket.has("a"));
     bucket.wait(20);
     assert!(bucket.0.model().files().is_empty());
+}
+
+#[test]
+fn each_of_two_deletions_that_saw_the_file_leaves_a_marker() {
+    let mut bucket = Bucket::with(state(Versioning::On));
+    bucket.put("a");
+    bucket.delete();
+    bucket.delete();
+    assert_eq!(bucket.listed(), ["marker", "marker", "a"]);
 }
 
 #[test]

@@ -283,7 +283,7 @@ golden!(commands, "command", Command {
     Command::MarkDeleted(_) => Command::MarkDeleted(zephyrfs_core::command::MarkDeleted {
         deletion: DeleteFile { file: "a".into(), keep_for: Millis::new(3) },
         hash: Some("h".into()),
-        may_be_missing: true,
+        was_missing: true,
     }),
     Command::WithdrawVersion(_) => Command::WithdrawVersion(crate::versions::withdrawal()),
     Command::ChangeLock(_) => Command::ChangeLock(crate::versions::lock_change()),

@@ -150,7 +150,7 @@ fn with_marker(command: Command, known: &View) -> Command {
         other => return other,
     };
     Command::MarkDeleted(MarkDeleted {
-        may_be_missing: !known.files.contains_key(&deletion.file),
+        was_missing: !known.files.contains_key(&deletion.file),
         deletion,
         hash,
     })

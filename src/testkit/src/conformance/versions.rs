@@ -55,11 +55,11 @@ pub(super) fn action() -> impl Strategy<Value = Action> {
             kind,
         })
     });
-    let mark = (file(), span(), any::<bool>()).prop_map(|(file, keep_for, may_be_missing)| {
+    let mark = (file(), span(), any::<bool>()).prop_map(|(file, keep_for, was_missing)| {
         Action::Command(Command::MarkDeleted(MarkDeleted {
             deletion: DeleteFile { file, keep_for },
             hash: None,
-            may_be_missing,
+            was_missing,
         }))
     });
     prop_oneof![7 => on_version, 2 => mark, 3 => change_policy()]
