@@ -464,3 +464,19 @@ def test_random_changes_match_the_model_of_s3_and_keep_the_past_true(site):
                 assert read(s3, story.bucket, key, VersionId=version) == b"x" * size
         for moment, sizes in past:
             assert story.sizes_at(moment) == sizes
+
+
+def test_renamed_bucket_keeps_its_locked_versions_and_their_markers_through_a_purge(network, s3, lockable):
+    network.command("policy", "set", lockable, "--lock-for=1d", "--lock-mode=compliance")
+    for key in ("d/a", "d/b", "d/c"):
+        put(s3, lockable, key, key.encode())
+    renamed = f"{lockable}-new"
+    network.run("coordinator", "file", "move", "-r", lockable, renamed, "--with-policies", *network.operator)
+    before = listed(s3, lockable)
+    assert sorted(key for key, _, size, is_latest in before if is_latest and size is None) == ["d/a", "d/b", "d/c"]
+
+    purge = [BINARIES / "coordinator", "file", "purge", f"{renamed}/", "--yes", *network.operator]
+    result = subprocess.run(purge, cwd=network.root, env=network.environment, capture_output=True, text=True)
+    assert "locks keep" in result.stderr
+    assert listed(s3, lockable) == before
+    s3.head_bucket(Bucket=lockable)

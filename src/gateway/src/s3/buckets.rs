@@ -16,6 +16,7 @@ use zephyrfs_proto::rest::VersionQuery;
 use super::address::lacks_bucket;
 use super::call::{Call, DEFAULT_REGION, id_of};
 use super::listing::{ListEntry, MAX_PAGE};
+use super::versions::Versioning;
 use super::xml::Xml;
 use crate::failure::{Code, Failure, Result, found};
 use crate::files::{Conditions, Incoming, WriteTarget, set};
@@ -75,11 +76,24 @@ impl Call {
     }
 
     pub(super) async fn require_bucket(&self, bucket: &str) -> Result<()> {
-        if self.has_bucket(bucket).await? {
+        if self.has_bucket(bucket).await? || self.has_only_versions(bucket).await? {
             Ok(())
         } else {
             Err(no_bucket(bucket))
         }
+    }
+
+    /// Other interfaces can delete or rename the whole folder. Clients must still be able to bring its versions back.
+    async fn has_only_versions(&self, bucket: &str) -> Result<bool> {
+        let prefix = id_of(bucket, "");
+        if self.versioning_at(&prefix).await? == Versioning::Off {
+            return Ok(false);
+        }
+        let query = VersionQuery {
+            prefix,
+            ..VersionQuery::default()
+        };
+        Ok(!self.files.list_versions(query, 1, |_| true).await?.is_empty())
     }
 
     /// Refuses a caller whose prefix is inside the bucket. The settings that it cannot see would seem to be unset.

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use zephyrfs_core::command::{ChangeLock, DiscardFiles, Seen};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::gate::locks::is_locked;
-use zephyrfs_core::id::FileId;
+use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::row::{Authority, Fate, FileRow, Policies};
-use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::units::{AppliedIndex, ByteSize};
 use zephyrfs_core::{Command, ReadSet, Rejection};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
@@ -155,14 +155,48 @@ impl Files {
         if page.iter().any(|(_, version)| version.lock().is_set()) {
             purged.value.locked += self.spare_locked(&mut page, options, context).await?;
         }
-        for (_, version) in page.iter().filter(|(_, version)| !version.is_marker()) {
+        let mut markers: Vec<_> = page.extract_if(.., |(_, row)| row.is_marker()).collect();
+        for (_, version) in &page {
             purged.value.versions += 1;
             purged.value.bytes = purged.value.bytes.plus(version.history_size());
         }
         if options.is_dry_run {
             return Ok(());
         }
-        for mut versions in batches(page) {
+        self.discard(page, purged, context).await?;
+        self.spare_markers_above_versions(&mut markers, purged.index, context)
+            .await?;
+        self.discard(markers, purged, context).await
+    }
+
+    /// Without its marker, a version that stays would look current in S3's view of the past.
+    async fn spare_markers_above_versions(
+        &self,
+        markers: &mut Vec<(FileId, FileRow)>,
+        index: AppliedIndex,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        for file in BTreeSet::from_iter(markers.iter().map(|(id, _)| id.public())) {
+            let prefix = file.staged_prefix();
+            let below = (Stage::Deleted, prefix.as_str());
+            let mut scan = self.base.scan_files(below, local_at(index), context.deadline);
+            while let Some(rows) = scan.next_page().await? {
+                if let Some((oldest, _)) = rows.iter().find(|(_, row)| row.is_listed() && !row.is_marker()) {
+                    markers.retain(|(id, _)| id.public() != file || id < oldest);
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn discard(
+        &self,
+        rows: Vec<(FileId, FileRow)>,
+        purged: &mut At<PurgedVersions>,
+        context: &RequestContext,
+    ) -> Result<(), ServiceError> {
+        for mut versions in batches(rows) {
             // A command skips a version whose chunks another one of its versions has just left.
             while !versions.is_empty() {
                 let command = Command::DiscardFiles(DiscardFiles {
@@ -176,8 +210,7 @@ impl Files {
         Ok(())
     }
 
-    /// Removes the locked versions from a page, with the markers above them, and returns their number. Ends the locks that the
-    /// caller bypasses.
+    /// Removes the locked versions from a page, and returns their number. Ends the locks that the caller bypasses.
     async fn spare_locked(
         &self,
         page: &mut Vec<(FileId, FileRow)>,
@@ -191,16 +224,8 @@ impl Files {
                 .binding(authority, rules.cluster.as_ref(), now)
                 .is_set()
         };
-        let mut locked = 0;
-        let mut last_locked = None;
-        page.retain(|(id, row)| {
-            if binds(row, options.authority) {
-                locked += 1;
-                last_locked = Some(id.public());
-                return false;
-            }
-            !row.is_marker() || last_locked != Some(id.public())
-        });
+        let found = page.len();
+        page.retain(|(_, row)| !binds(row, options.authority));
         let bypassed = page
             .iter()
             .filter(|(_, row)| !options.is_dry_run && binds(row, Authority::Operator));
@@ -215,7 +240,7 @@ impl Files {
         };
         let unlocking: Vec<_> = bypassed.map(unlock).collect();
         futures::future::try_join_all(unlocking).await?;
-        Ok(locked)
+        Ok((found - page.len()) as u64)
     }
 
     async fn unpurged(
