@@ -4,6 +4,7 @@
 
 mod files;
 mod keys;
+mod locks;
 mod protection;
 mod purges;
 mod retention;
@@ -42,6 +43,7 @@ pub struct Grants {
     policies: Policies,
     files: files::Files,
     keys: keys::Keys,
+    locks: locks::Locks,
     versions: purges::Versions,
 }
 
@@ -59,6 +61,7 @@ impl Grants {
             Row::File(id, file) => {
                 self.files.add(&id, &file);
                 self.versions.add(&id, &file);
+                self.locks.add(&id, &file);
             }
             Row::Node(id, node) => {
                 self.nodes.insert(id, node.desired);
@@ -105,6 +108,7 @@ pub struct Revocations {
     policies: BTreeMap<String, PolicyRow>,
     withheld: BTreeSet<FileId>,
     purges: purges::Purges,
+    locks: locks::Locks,
     descriptions: BTreeSet<String>,
     /// A default retention that is longer than the backup's.
     retention: Option<Millis>,
@@ -122,6 +126,7 @@ impl Revocations {
         if other.has_seen(backup.complete_until(), backup) {
             self.learn_retention(backup, other);
             self.learn_protection(backup, other);
+            self.learn_locks(backup, other);
             self.learn_purges(backup, other);
             self.learn_removed_files(backup, other);
         }
@@ -193,9 +198,10 @@ impl Revocations {
         match self.purges.apply(row)? {
             Row::Named(id, _) if self.named.contains_key(&id) => None,
             Row::Policy(prefix, _) if self.policies.contains_key(&prefix) => None,
-            Row::File(id, mut file) if self.withheld.contains(&id) => {
+            Row::File(id, mut file) => {
                 // No policy publishes such a file, and every data version has this mark.
-                file.provenance.is_unproven = true;
+                file.provenance.is_unproven |= self.withheld.contains(&id);
+                self.locks.apply(&id, &mut file);
                 Some(Row::File(id, file))
             }
             Row::Node(id, mut node) => {

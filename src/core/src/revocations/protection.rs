@@ -39,7 +39,7 @@ impl Revocations {
         );
         self.strengthen(
             (backup, other),
-            "locks on",
+            "default lock of",
             |policies, prefix| policies.version_settings(prefix).default_lock(),
             |row, lock| (row.settings.versions.lock_mode, row.settings.versions.lock_for) = lock.unzip(),
         );

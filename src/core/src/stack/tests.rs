@@ -8,9 +8,10 @@ use crate::command::{
 };
 use crate::id::{FileId, Stage};
 use crate::retention::rank_at;
+use crate::revocations::{Grants, Revocations};
 use crate::row::Authority::{self, Bypass, Client, Operator};
 use crate::row::LockMode::{self, Compliance, Governance};
-use crate::row::{DataSettings, Fate, Metadata, VersionChange, VersionId, Versioning};
+use crate::row::{DataSettings, Fate, Metadata, Row, VersionChange, VersionId, Versioning};
 use crate::testing::{NewFile, World, locations};
 use crate::units::{Millis, Timestamp};
 use crate::{Rejection, Response};
@@ -519,4 +520,31 @@ fn registration_cannot_give_the_chunks_of_a_locked_file_other_content() {
         .0
         .apply(other.with(|file| file.chunks[0].hash = "other".into()));
     assert!(is_locked(&result), "{result:?}");
+}
+
+#[test]
+fn restore_keeps_the_hold_and_the_longer_lock_that_a_version_got_after_the_backup() {
+    let grants = |rows: Vec<Row>| {
+        let mut grants = Grants::default();
+        grants.lineage.cluster_id = "cluster".to_owned();
+        rows.into_iter().for_each(|row| grants.add(row));
+        grants
+    };
+    let mut bucket = Bucket::with(state(Versioning::Lockable));
+    bucket.put("a");
+    bucket.lock(Compliance, KEEP, Client).unwrap();
+    let backup = bucket.0.model().rows();
+    bucket.put("b");
+    bucket.lock(Compliance, YEAR, Client).unwrap();
+    bucket.hold(true, Client).unwrap();
+
+    let mut revocations = Revocations::default();
+    revocations.learn(&grants(backup.clone()), &grants(bucket.0.model().rows()));
+    let restored = backup
+        .into_iter()
+        .filter_map(|row| match revocations.apply(row)? {
+            Row::File(_, file) => Some(file.lock()),
+            _ => None,
+        });
+    assert_eq!(Vec::from_iter(restored), [bucket.entry("a").row.lock()]);
 }
