@@ -169,6 +169,7 @@ def test_removal_asks_about_the_files_and_a_successor_needs_consent(network, gat
 
 @pytest.mark.parametrize("mode", ["governance", "compliance"])
 def test_lock_of_a_policy_outlasts_the_user_the_retention_and_a_purge(network, anna, name, mode):
+    assert "to confirm, add --yes" in attempt(network, "policy", "set", name, "--lock-for=90y").stderr
     network.command("policy", "set", name, "--lock-for=1h", f"--lock-mode={mode}")
     anna.put("backup", b"hers")
     assert "--allow-weaker-policy" in attempt(network, "file", "move", f"{name}/backup", f"{name}-unlocked").stderr

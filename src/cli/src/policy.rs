@@ -23,6 +23,9 @@ const DEFAULT: &str = "default";
 /// A dry run reads all files below the prefix.
 const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A longer lock may be a slip of the unit.
+const USUAL_LOCK: Duration = Duration::from_hours(366 * 24);
+
 /// Set the copies, the retention, the locks, the expiry and the quota of folders
 #[derive(Debug, Args)]
 pub(crate) struct PolicyCommand {
@@ -82,7 +85,7 @@ pub(crate) struct ChangeArgs {
     /// Change nothing, and show the bytes that would be copied, deleted or saved, and the files that would expire
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before the retention of existing versions is cut short, or before private files inherit public access
+    /// Do not ask before the retention of existing versions is cut short, private files inherit public access, or locks last over a year
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -109,6 +112,19 @@ pub(crate) struct VersionArgs {
 }
 
 impl VersionArgs {
+    /// Asks before files get locks that no one may be able to end for years.
+    fn confirm_long_lock(&self) -> Result<(), CliError> {
+        let span = self.lock_for.as_deref().and_then(duration::parse);
+        let Some(span) = span.filter(|span| *span > USUAL_LOCK) else {
+            return Ok(());
+        };
+        let risk = format!(
+            "locks each new version for {} days, and no one can end a compliance lock early",
+            span.as_secs() / 86_400
+        );
+        confirm(&risk)
+    }
+
     fn into_request(self) -> Option<VersionSettings> {
         let choice = |text: Option<String>| text.map(|text| text.replace(DEFAULT, ""));
         let settings = VersionSettings {
@@ -188,6 +204,9 @@ impl PolicyAction {
                 history_budget,
                 versions,
             } => {
+                if !dry_run && !yes {
+                    versions.confirm_long_lock()?;
+                }
                 let changes_listing = versions.keep_versions.is_some();
                 let encryption = encryption.map(|rule| rule.replace(DEFAULT, ""));
                 let body = SetPolicyRequest {
@@ -255,7 +274,10 @@ async fn confirm_risks(
     let Some(effect) = effect.filter(|effect| effect.needs_confirmation) else {
         return Ok(());
     };
-    let risks = describe_risks(&effect);
+    confirm(&describe_risks(&effect))
+}
+
+fn confirm(risks: &str) -> Result<(), CliError> {
     if question::confirm(&format!("This {risks}. Continue?")) {
         return Ok(());
     }

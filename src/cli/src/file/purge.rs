@@ -119,14 +119,19 @@ async fn purge_file(
         session.output.note("to purge a folder, add a final slash");
     }
     purged?;
-    require_unlocked(planned.locked_versions)
+    require_unlocked(planned.locked_versions, bypass_governance)
 }
 
 /// A script must not take a folder for erased while versions are left.
-fn require_unlocked(locked: Option<i64>) -> Result<(), CliError> {
+fn require_unlocked(locked: Option<i64>, bypass_governance: bool) -> Result<(), CliError> {
     let Some(count) = locked else { return Ok(()) };
+    let advice = if bypass_governance {
+        "a compliance lock must run out, and a legal hold must be lifted first"
+    } else {
+        "wait until they end, or add --bypass-governance for governance locks"
+    };
     Err(CliError::Rejected(format!(
-        "locks keep {}; wait until they end, or add --bypass-governance for governance locks. A legal hold must be lifted first",
+        "locks keep {}; {advice}",
         versions(count)
     )))
 }
@@ -158,7 +163,7 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
     }
     // A typo must not look like an erased folder.
     if planned.versions == 0 && planned.deleted == 0 {
-        require_unlocked(planned.locked_versions)?;
+        require_unlocked(planned.locked_versions, args.bypass_governance)?;
         return Err(CliError::NotFound(format!(
             "{name} has no versions to purge; see `coordinator file list --deleted`"
         )));
@@ -170,7 +175,7 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
         session
             .output
             .result(&planned, |_| format!("Would purge {plan}\n{shared}{remainder}"))?;
-        return require_unlocked(planned.locked_versions);
+        return require_unlocked(planned.locked_versions, args.bypass_governance);
     }
     if !args.yes {
         confirm(&plan, &shared)?;
@@ -201,7 +206,7 @@ async fn purge_folder(args: &PurgeArgs, session: &mut Session<'_>) -> Result<(),
             shared_history(&purged.other_names)
         )
     })?;
-    require_unlocked(purged.locked_versions)
+    require_unlocked(purged.locked_versions, args.bypass_governance)
 }
 
 /// Asks before anything is destroyed. `shared` is the result of [`shared_history`].
