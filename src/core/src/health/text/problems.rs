@@ -324,8 +324,8 @@ impl ProblemKind {
             Self::SharedAddress => "Give each node its own address.",
             Self::SharedId => "Stop one of them, or give it its own id.",
             Self::DiskFault => {
-                "The node's log names the disk or file. Correct its permissions, or repair or replace \
-                 the disk."
+                "The node's log names the disk or file. Check that the disk is connected and mounted, and that the node \
+                 may use it. Otherwise, repair or replace it."
             }
             Self::DiskLost => "Check that the node's disks are mounted.",
             Self::ForeignNodes => {
@@ -372,7 +372,8 @@ impl ProblemKind {
             }
             Self::MassChange => {
                 "If its owner did not intend that, check their computer for malware, stop its mirror, and undo the \
-                 change before the earlier versions expire. With --delete, that also removes the files added since. \
+                 change before the earlier versions expire. That also undoes good edits since that moment, which stay as \
+                 versions; add --dry-run to see them first. With --delete, it also removes the files added since. \
                  `coordinator status` names the latest 50 folders, and GET /api/v1/mass-changes all of them."
             }
             Self::DrainsBlocked => "Add nodes or space, or run `coordinator node cancel-drain ID`.",
@@ -380,7 +381,10 @@ impl ProblemKind {
                 "Run `coordinator cluster renew`, or `coordinator cert renew` if the cluster is not from `cluster init`. \
                  The log of a joined node says why it has not renewed its own."
             }
-            Self::BackupsFailing => "The logs of the replicas, and of any node named here, show the reason.",
+            Self::BackupsFailing => {
+                "If all replicas were lost now, so would be the changes since the last backup. The logs of the replicas, \
+                 and of any node named here, show the reason."
+            }
             Self::SpaceHeldForBackup => {
                 "A recovery from the last backup would need them. Repair the backups, or turn them off to free the \
                  space at once."
@@ -412,8 +416,8 @@ impl ProblemKind {
                 "Give every replica cluster/ca/recovery.key as backup.recovery_key_file, and restart it."
             }
             Self::NoSurvivingBackup => {
-                "Without one, the chunks are useless. Set backup.recovery_key_file on every replica, so that active \
-                 storage nodes keep backups, or set backup.location to a bucket. If another tool copies the backups or \
+                "Without one, the chunks are useless. If storage nodes or their disks have failed, bring them back first. \
+                 They keep backups if every replica has backup.recovery_key_file; otherwise set that, or set backup.location to a bucket. If another tool copies the backups or \
                  the database to another machine, set backup.copied_elsewhere. Nodes on the machine of the only replica do not count."
             }
             Self::NoUpgradeBackup => {

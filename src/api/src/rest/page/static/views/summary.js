@@ -12,15 +12,18 @@ import { withCode } from "./parts.js";
 
 /** @type {Figure} */
 const UNKNOWN = [badge("unknown")];
+const MASS_CHANGE = "Many files were deleted or replaced";
 
 export function summary() {
   const [affected, doubt] = [affectedFiles(), unknownReason()];
   const total = state.repair?.summary?.files ?? state.stats?.total_files;
   const [health, title, note] = answer(affected, doubt, total);
+  // The list shows the health of current files, which says nothing about a mass change.
+  const link = html`<a href="#/files/${affected.has(health) ? health : "all"}">List the files</a>`;
   return html`<section id="summary" class="card" aria-label="Health of the files">
     <div>
       <h2 role="status">${badge(health, title)}</h2>
-      <p class="advice">${withCode(note)} <a href="#/files/${affected.has(health) ? health : "all"}">List the files</a></p>
+      <p class="advice">${withCode(note)} ${title === MASS_CHANGE ? nothing : link}</p>
     </div>
     <ul class="health">${Object.keys(HEALTH)
       .reverse()
@@ -48,7 +51,7 @@ function answer(affected, doubt, total) {
     return ["warning", "Some earlier versions cannot be read", doubt || "`coordinator fsck --unhealthy` lists them."];
   }
   if (!doubt && problemCount("mass_change")) {
-    return ["warning", "Many files were deleted or replaced", "If that was not intended, undo it as the notice says."];
+    return ["warning", MASS_CHANGE, "If that was not intended, undo it as the notice below says."];
   }
   if (doubt || total === undefined) return ["unknown", "The health of the files is unknown", doubt];
   if (total === 0) return ["unknown", "No files yet", "Store one with `coordinator file put`."];
