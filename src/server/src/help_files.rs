@@ -44,7 +44,18 @@ impl HelpFiles {
 
 fn man_pages(command: Command, directory: &Path) -> io::Result<()> {
     std::fs::create_dir_all(directory)?;
-    clap_mangen::generate_to(command, directory)
+    let program = command.get_name().to_owned();
+    clap_mangen::generate_to(command, directory)?;
+    for entry in std::fs::read_dir(directory)? {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        if name.starts_with(&program) && name.ends_with(".1") {
+            // A choice of many options has no spaces, so groff cannot justify its lines.
+            let page = std::fs::read_to_string(&path)?.replacen(".SH SYNOPSIS\n", ".SH SYNOPSIS\n.na\n", 1);
+            std::fs::write(&path, page)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
