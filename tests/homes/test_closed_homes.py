@@ -103,7 +103,8 @@ def test_tunnel_ends_when_the_node_is_revoked_or_its_port_is_forwarded(internet,
 
     # The node must not learn of its revocation, or it would close the tunnel itself.
     cat.host.site.block_outbound(8080)
-    tokens = {token["name"]: token["id"] for token in cluster.query("token", "list")["items"]}
+    listed = cluster.query("token", "list")["items"]
+    tokens = {token["name"]: token["id"] for token in listed if token["role"] == "joined node"}
     cluster.run("token", "revoke", tokens[cat.id])
     wait_for(lambda: relay.metric("relay_nodes") == 1)
 
