@@ -64,6 +64,11 @@ class Site:
         # Gateways ask for the directory all the time.
         return sum(int(line.split()[-1]) for line in own if "/directory" not in line)
 
+    def is_survey(self, entry):
+        """Background jobs read all files of the cluster or of a user, at any time. The tests name subfolders."""
+        whole_page = f"\\$2 = '1001', \\$3 = '(\U0010ffff\x01[12])?(/?{re.escape(self.folder)}?)?'"
+        return "firsts" not in entry and "ORDER BY file_id LIMIT $2" in entry and re.search(whole_page, entry)
+
     @contextlib.contextmanager
     def costs(self, limit):
         """Limits the calls of a block, and its statements about files. The others are those of background jobs."""
@@ -74,8 +79,9 @@ class Site:
         with self.log.open() as log:
             log.seek(start)
             entries = log.read().split("LOG:  ")
-        statements = sum(1 for entry in entries if re.search(r"(FROM|INTO|UPDATE) files\b", entry))
-        print(f"{calls} calls, {statements} statements")
+        about_files = [entry for entry in entries if re.search(r"(FROM|INTO|UPDATE) files\b", entry)]
+        statements = sum(1 for entry in about_files if not self.is_survey(entry))
+        print(f"{calls} calls, {statements} statements, {len(about_files) - statements} of surveys")
         assert 0 < calls <= limit
         assert 0 < statements <= limit
 
@@ -83,7 +89,7 @@ class Site:
 @pytest.fixture(scope="module")
 def site():
     with contextlib.ExitStack() as stack:
-        postgres = Postgres(stack, "fsync=off", "log_statement=all", "log_parameter_max_length=0")
+        postgres = Postgres(stack, "fsync=off", "log_statement=all", "log_parameter_max_length=100")
         settings = ["database.type=postgres", f"database.url={postgres.url()}"]
         yield Site(stack.enter_context(deployed(BINARIES, *settings, is_secure=True)), postgres)
 
