@@ -53,8 +53,9 @@ impl Files {
             // The oldest first, so that none of them becomes current in between.
             versions.sort_unstable();
             let mut value = Vec::new();
+            let mut top = None;
             for (version, position) in versions {
-                let withdrawing = self.withdraw_version(&file, version, authority, &context);
+                let withdrawing = self.withdraw_version(&file, version, &mut top, authority, &context);
                 let result = context
                     .scope
                     .audit(&file, withdrawing, |_| Some("withdrawn"))
@@ -88,20 +89,22 @@ impl Files {
         Ok((file, version_id("version_id", &named.version_id)?))
     }
 
+    /// `top` remembers the newest version of the file, so that a request need not read all rows again for each one below it.
     async fn withdraw_version(
         &self,
         file: &FileId,
         version: VersionId,
+        top: &mut Option<Entry>,
         authority: Authority,
         context: &RequestContext,
     ) -> Result<At<bool>, ServiceError> {
         loop {
             let At { index, value: found } = self.find_version(file, version, context).await?;
             let target = found.ok_or_else(|| no_version(file, index))?;
-            let command = self.plan_withdrawal(&target, authority, context).await?;
+            let command = self.plan_withdrawal(&target, top, authority, context).await?;
             match self.base.propose(command, None, context.deadline).await {
                 // Each conflict means that another request has succeeded.
-                Err(error) if is_outdated(&error) && !has_passed(context.deadline) => {}
+                Err(error) if is_outdated(&error) && !has_passed(context.deadline) => *top = None,
                 result => {
                     let value = target.row.is_marker();
                     return result.map(|At { index, .. }| At { index, value });
@@ -113,6 +116,7 @@ impl Files {
     async fn plan_withdrawal(
         &self,
         target: &Entry,
+        top: &mut Option<Entry>,
         authority: Authority,
         context: &RequestContext,
     ) -> Result<Command, ServiceError> {
@@ -120,14 +124,18 @@ impl Files {
         let is_null = target.row.version_id() == VersionId::Null;
         let is_other = |entry: &Entry| entry.row.version_id() != target.row.version_id();
         let mut hidden = Vec::new();
-        let (current, _) = self.current_entry(&file, context).await?;
-        // Below the current file, the other rows do not matter.
-        let mut newest = Vec::from_iter(current.filter(|current| !is_null && is_other(current)));
+        let mut newer = top.take().filter(|top| top.row.stamp() > target.row.stamp());
+        if newer.is_none() {
+            newer = self.current_entry(&file, context).await?.0;
+        }
+        // Below a newer version, the other rows do not matter.
+        let mut newest = Vec::from_iter(newer.filter(|newer| !is_null && is_other(newer)));
         if newest.is_empty() {
             let stack = self.read_stack(&file, None, 2, context).await?.value;
             newest = stack.entries();
             hidden.extend(stack.hidden().iter().filter(|_| is_null).cloned());
         }
+        *top = newest.first().cloned();
         // Before data version 17, no file has a second version.
         if !self.base.has_version(Version::LOCKS) {
             let keep_for = self.keep_for();
