@@ -11,10 +11,26 @@ import requests
 from support import BINARIES, User, create_upload, put_part, s3_client
 
 from lib.deployment import deployed
+from lib.launcher import free_ports, wait_for
 from lib.postgres import Postgres
 
 SUBFOLDERS = 625
 FILES = 16 * SUBFOLDERS
+LEADER = 0
+FOLLOWER = 1
+
+
+def add_follower(network, postgres):
+    """Lets clients use a second instance with its own database user. The leader's jobs read all files at any time."""
+    postgres.sql("CREATE ROLE follower SUPERUSER LOGIN")
+    grpc, rest = free_ports(2)
+    url = postgres.url().replace("bench@", "follower@")
+    own = [f"grpc.port={grpc}", f"http.port={rest}", f"database.url={url}"]
+    network.replica_settings["follower"] = [*network.replica_settings["replica-0"], *own]
+    network.start_replica("follower", ready="")
+    wait_for(lambda: len(network.logged("coordinator", "Coordinator ready")) == 2, "the follower")
+    network.endpoint = f"https://127.0.0.1:{rest}"
+    network.environment["COORDINATOR_ENDPOINT"] = network.endpoint
 
 
 class Site:
@@ -57,31 +73,27 @@ class Site:
         pages = self.s3.get_paginator("list_objects_v2").paginate(Bucket=self.folder[:-1], Prefix=folder)
         return [item["Key"].removeprefix(folder) for page in pages for item in page.get("Contents", [])]
 
-    def calls(self):
-        port = self.network.logged("coordinator", "Coordinator ready")[0]["metricsPort"]
+    def calls(self, instance):
+        port = self.network.logged("coordinator", "Coordinator ready")[instance]["metricsPort"]
         lines = requests.get(f"http://127.0.0.1:{port}/metrics", headers=self.viewer).text.splitlines()
         own = [line for line in lines if line.startswith('coordinator_api_requests_total{api="rest"')]
         # Gateways ask for the directory all the time.
         return sum(int(line.split()[-1]) for line in own if "/directory" not in line)
 
-    def is_survey(self, entry):
-        """Background jobs read all files of the cluster or of a user, at any time. The tests name subfolders."""
-        whole_page = f"\\$2 = '1001', \\$3 = '(\U0010ffff\x01[12])?(/?{re.escape(self.folder)}?)?'"
-        return "firsts" not in entry and "ORDER BY file_id LIMIT $2" in entry and re.search(whole_page, entry)
-
     @contextlib.contextmanager
     def costs(self, limit):
         """Limits the calls of a block, and its statements about files. The others are those of background jobs."""
-        calls = self.calls()
+        at_leader = self.calls(LEADER)
+        calls = self.calls(FOLLOWER)
         start = self.log.stat().st_size
         yield
-        calls = self.calls() - calls
+        calls = self.calls(FOLLOWER) - calls
+        assert self.calls(LEADER) == at_leader, "these calls would not be counted"
         with self.log.open() as log:
             log.seek(start)
-            entries = log.read().split("LOG:  ")
-        about_files = [entry for entry in entries if re.search(r"(FROM|INTO|UPDATE) files\b", entry)]
-        statements = sum(1 for entry in about_files if not self.is_survey(entry))
-        print(f"{calls} calls, {statements} statements, {len(about_files) - statements} of surveys")
+            entries = re.findall(r"^follower:LOG:  (.*?)(?=^\w*:LOG:  |\Z)", log.read(), re.MULTILINE | re.DOTALL)
+        statements = sum(1 for entry in entries if re.search(r"(FROM|INTO|UPDATE) files\b", entry))
+        print(f"{calls} calls, {statements} statements")
         assert 0 < calls <= limit
         assert 0 < statements <= limit
 
@@ -89,9 +101,12 @@ class Site:
 @pytest.fixture(scope="module")
 def site():
     with contextlib.ExitStack() as stack:
-        postgres = Postgres(stack, "fsync=off", "log_statement=all", "log_parameter_max_length=100")
+        logging = ["log_statement=all", "log_parameter_max_length=0", "log_line_prefix=%u:"]
+        postgres = Postgres(stack, "fsync=off", *logging)
         settings = ["database.type=postgres", f"database.url={postgres.url()}"]
-        yield Site(stack.enter_context(deployed(BINARIES, *settings, is_secure=True)), postgres)
+        network = stack.enter_context(deployed(BINARIES, *settings, is_secure=True))
+        add_follower(network, postgres)
+        yield Site(network, postgres)
 
 
 def test_commands_change_a_folder_in_batches(site):
