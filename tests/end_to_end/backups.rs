@@ -291,13 +291,9 @@ async fn next_leader_continues_scheduled_backups() {
         .set("backup.keep", "2");
     let mut cluster = TestCluster::start(options).await;
     let leader = cluster.until_leader().await;
-    let by_hand = until("there is a backup by hand", async || {
-        let rest = cluster.replica(&leader).rest();
-        // Fails while a scheduled one is being written.
-        let written = rest.post("/api/v1/admin/database/backup", &json!({})).await;
-        Some(written.body["path"].as_str()?.to_owned())
-    })
-    .await;
+    let rest = cluster.replica(&leader).rest();
+    let written = rest.post("/api/v1/admin/database/backup", &json!({})).await;
+    let by_hand = written.body["path"].as_str().unwrap().to_owned();
     until("old scheduled backups are deleted", async || {
         let first = names(shared.path()).await;
         let later = names(shared.path()).await;

@@ -66,12 +66,16 @@ async fn backup_is_abandoned_when_its_deadline_passes() {
         "{error:?}"
     );
     // The next backup can start only after the abandoned one was removed.
-    let deadline = Instant::now() + TIMEOUT;
-    while let Err(error) = replica.service.backups.backup(plain()).await {
-        assert!(matches!(error, ServiceError::Overloaded { .. }), "{error:?}");
-        assert!(Instant::now() < deadline, "the abandoned backup did not end");
-        tokio::task::yield_now().await;
-    }
+    let next = tokio::time::timeout(TIMEOUT, replica.service.backups.backup(plain())).await;
+    next.expect("the abandoned backup did not end").unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_waits_for_one_that_is_being_written() {
+    let replica = Replica::start().await;
+    let backups = &replica.service.backups;
+    let (first, second) = tokio::join!(backups.backup(plain()), backups.backup(plain()));
+    assert_ne!(first.unwrap().value.path, second.unwrap().value.path);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -59,10 +59,10 @@ impl From<WriteFailed> for ServiceError {
 
 impl Backups {
     /// Writes a consistent backup of this replica's state. It is complete and verified when this returns; if the deadline
-    /// passes first, nothing is kept.
+    /// passes first, nothing is kept. Waits for a backup that is being written, because that may lack the caller's last writes.
     ///
     /// # Errors
-    /// [`ServiceError`]; `Overloaded` while another backup is being written.
+    /// [`ServiceError`].
     pub async fn backup(&self, context: RequestContext) -> Result<At<WrittenBackup>, ServiceError> {
         let began = self.base.now();
         let written = wait_until(context.deadline, self.write_backup(false)).await;
@@ -225,15 +225,11 @@ impl Backups {
         description
     }
 
-    /// Writes a backup that the schedule does not delete. Waits for one that is being written.
+    /// Writes a backup that the schedule does not delete.
     pub(super) async fn write_before_upgrade(&self) -> Result<(), ServiceError> {
         let writing = async {
             self.check_space().await?;
-            // The semaphore is never closed.
-            let permit = Arc::clone(&self.permit)
-                .acquire_owned()
-                .await
-                .map_err(|_| ServiceError::Internal)?;
+            let permit = self.wait_for_turn().await?;
             let mut description = self.describe(false);
             description.is_before_upgrade = true;
             self.write_with(permit, description).await.map(drop)
@@ -246,12 +242,14 @@ impl Backups {
     }
 
     async fn write_backup(&self, is_scheduled: bool) -> Result<At<WrittenBackup>, ServiceError> {
-        let permit = Arc::clone(&self.permit)
-            .try_acquire_owned()
-            .map_err(|_| ServiceError::Overloaded {
-                reason: "another backup is being written; retry when it is complete".to_owned(),
-            })?;
+        let permit = self.wait_for_turn().await?;
         self.write_with(permit, self.describe(is_scheduled)).await
+    }
+
+    async fn wait_for_turn(&self) -> Result<OwnedSemaphorePermit, ServiceError> {
+        let permit = Arc::clone(&self.permit).acquire_owned().await;
+        // The semaphore is never closed.
+        permit.map_err(|_| ServiceError::Internal)
     }
 
     async fn write_with(
