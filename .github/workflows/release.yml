@@ -38,4 +38,4 @@ jobs:
       - name: Create the draft
         env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See docs/reference/changes.md." target/packages/*
+        run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See docs/operations/changelog.md." target/packages/*

@@ -303,7 +303,7 @@ pub(crate) fn refuse_bbolt(disk: &dyn Disk) -> Result<(), StoreError> {
 
 fn foreign_hint(head: &[u8]) -> &'static str {
     if head.get(16..20) == Some(&BBOLT_MAGIC) {
-        " (it looks like a bbolt file of the previous server, which has to be imported; see docs/operations/migration.md)"
+        " (it looks like a bbolt file of the previous server, which has to be imported; see docs/operations/install.md#replace-the-previous-server)"
     } else {
         ""
     }

@@ -1,4 +1,4 @@
-//! Keys, and the format of encrypted files: AES-GCM-SIV on frames, and a MAC of the list of chunks. `docs/reference/encryption.md` specifies it.
+//! Keys, and the format of encrypted files: AES-GCM-SIV on frames, and a MAC of the list of chunks. `docs/development/clients.md` specifies it.
 //!
 //! It is deterministic, so uploads can be resumed and compared, and a file that changes between two reads reuses no key stream.
 //! This is a crate of its own so that the generic cipher is optimized in every build.

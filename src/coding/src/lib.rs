@@ -1,4 +1,4 @@
-//! The shards into which a chunk is cut, and the ways back. `docs/reference/storage.md` specifies the format.
+//! The shards into which a chunk is cut, and the ways back. `docs/development/node-authors.md` specifies the format.
 //!
 //! A shard depends only on the chunk's content, the number of data shards and its index. Nothing about it is stored elsewhere: the
 //! chunk's hash checks a set of shards, and a new encoding then shows which of them are false.

@@ -36,7 +36,7 @@ pub enum UrlError {
     },
     /// Unsupported parameter.
     #[error(
-        "unsupported parameter {0} in database.url; see docs/reference/postgresql.md for the supported ones"
+        "unsupported parameter {0} in database.url; see docs/operations/postgresql.md for the supported ones"
     )]
     UnknownParameter(String),
 }

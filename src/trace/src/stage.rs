@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// What a request waits for. `docs/operations/troubleshooting.md` explains the names.
+/// What a request waits for. `docs/operations/alerts.md` explains the names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// The client sends the request body.

@@ -215,7 +215,7 @@ async fn commands_of_the_release_give_the_same_results() {
             .iter()
             .map(|line| format!("does not apply to the release: {line}")),
     );
-    let manual = read("../docs/operations/upgrading.md");
+    let manual = read("../docs/operations/changelog.md");
     problems.extend(
         allowed
             .values()

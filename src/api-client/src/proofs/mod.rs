@@ -1,4 +1,4 @@
-//! Proofs about a chunk that need less traffic than the chunk itself. `docs/reference/storage.md` specifies them.
+//! Proofs about a chunk that need less traffic than the chunk itself. `docs/development/node-authors.md` specifies them.
 //!
 //! The id of a chunk is the root of a BLAKE3 tree. So the hashes beside the path to some leaves prove that these leaves belong
 //! to the chunk. A [`Challenge`] proves that a node has every byte.

@@ -82,7 +82,7 @@ pub(crate) enum AppError {
     /// The server would start empty although the previous one has data.
     #[error(
         "{0} is a database of the previous server, and this one would start without its files; run `coordinator import \
-         --previous-server {0}` (see docs/operations/migration.md), or move it away to start empty"
+         --previous-server {0}` (see docs/operations/install.md#replace-the-previous-server), or move it away to start empty"
     )]
     NotImported(String),
     /// The metrics cannot be created, which is a bug.

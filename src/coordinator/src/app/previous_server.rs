@@ -34,7 +34,7 @@ pub(super) fn warn_if_present(config: &Config) {
     if let Some(path) = find(config) {
         tracing::warn!(
             path,
-            "This server has no files, but there is a database of the previous server; to import it, see docs/operations/migration.md"
+            "This server has no files, but there is a database of the previous server; to import it, see docs/operations/install.md#replace-the-previous-server"
         );
     }
 }

@@ -321,7 +321,7 @@ async fn warn_of_previous_data(connection: &mut Session) -> Result<(), StoreErro
     if !has_files {
         tracing::warn!(
             "The database has data of the previous server (table coordinator_data), which this server does not use. To \
-             migrate it, import it into an empty database: see docs/operations/migration.md"
+             migrate it, import it into an empty database: see docs/operations/install.md#replace-the-previous-server"
         );
     }
     Ok(())
