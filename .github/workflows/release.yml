@@ -11,8 +11,9 @@ permissions:
 
 jobs:
   packages:
-    # The arm64 programs need the glibc of this system or a later one. Debian 12 and its Raspberry Pi OS have that.
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-latest
+    # The arm64 programs may need the glibc that they are linked with, so they are built on Debian 12, whatever the runner is.
+    container: rust:1-bookworm
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
@@ -22,16 +23,18 @@ jobs:
       - name: Check that the tag is the version
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
 
-      - name: Install the compilers
+      - name: Install the tools
         run: |
-          sudo apt-get update
-          sudo apt-get install --yes musl-tools gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
+          apt-get update
+          apt-get install --yes gh musl-tools gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
           rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install "$rust" --profile minimal --target x86_64-unknown-linux-musl,aarch64-unknown-linux-gnu
           rustup default "$rust"
 
       - name: Build the packages
         run: |
+          # The checkout belongs to the runner's user, and the container runs as root.
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
           scripts/package --arch x86-64
           scripts/package --arch arm64
 
