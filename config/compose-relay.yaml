@@ -1,9 +1,10 @@
-# A relay for the nodes of an existing network that accept no connections; see docs/operations/containers.md.
+# A relay for the nodes of an existing network that accept no connections; see docs/operations/install.md.
 #
 #   COORDINATOR_ENDPOINT=https://one.example:8090 COORDINATOR_CA_FILE=$PWD/ca.crt \
 #     docker compose -f config/compose-relay.yaml up --build --wait
 #
-# Open TCP ports 9400 to 9450 in the machine's firewall.
+# Open TCP ports 9400 to 9450 in the machine's firewall. User 65532 must be able to read the CA certificate.
+# Unless the machine also runs a replica, add HOST:9400 to the coordinators' grpc.relays.
 name: zephyrfs-relay
 
 services:

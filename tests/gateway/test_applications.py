@@ -35,7 +35,8 @@ def key(network):
 def endpoint(gateway, tmp_path_factory):
     folder = tmp_path_factory.mktemp("nginx")
     [port] = free_ports(1)
-    section = (HERE / "../../docs/operations/proxies.md").read_text().split("## nginx in front of a gateway")[1]
+    page = (HERE / "../../docs/operations/production.md").read_text()
+    section = page.split("### nginx in front of a gateway")[1].split("\n#")[0]
     server = "\n".join(line for line in section.splitlines() if line.startswith("    "))
     server = server.replace("listen 8443", f"listen 127.0.0.1:{port}").replace("http://127.0.0.1:8071", gateway.s3)
     paths = "".join(

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from lib.manifests.facts import IMAGE, Facts
 
-PAGE = "docs/operations/containers.md"
+PAGE = "docs/operations/install.md"
 
 
 def check(root: Path, facts: Facts) -> Iterator[str]:

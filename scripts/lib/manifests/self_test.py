@@ -13,7 +13,7 @@ from lib.manifests.facts import GATEWAY_OPTIONS, OPTIONS, SETTINGS
 COPIED = [
     "Cargo.toml",
     "docs/operations/alerts.md",
-    "docs/operations/containers.md",
+    "docs/operations/install.md",
     "src/api/src/metrics",
     "src/service/src/backups/metrics.rs",
     "src/store/src/metrics.rs",
@@ -283,12 +283,12 @@ VIOLATIONS = [
     (CHART_RELAY, "name: GATEWAY_METRICS_LISTEN", "name: METRICS_LISTEN", "METRICS_LISTEN is not a setting"),
     # Documented steps.
     (
-        "docs/operations/containers.md",
+        "docs/operations/install.md",
         "build -t zephyrfs/coordinator:",
         "build -t zephyrfs/coordinator:9",
         "Cargo.toml requires",
     ),
-    ("docs/operations/containers.md", "chown -R 65532", "chown -R 1000", "does not give volumes"),
+    ("docs/operations/install.md", "chown -R 65532", "chown -R 1000", "does not give volumes"),
     ("k8s/README.md", "coordinator --cascade=orphan", "coordinator", "no steps to enlarge the volumes of coordinator"),
     # The chart.
     (CHART_PATCHES, '$key "off"', "$key false", "`mode: off` of the default configuration is rendered as false"),

@@ -4,7 +4,7 @@
 data_path: /var/lib/zephyrfs-coordinator
 
 # Without TLS and authentication, everybody who reaches the ports can change data, so only this machine does. For a secure cluster,
-# `zephyrfs-setup-replica` replaces this file; /usr/share/doc/zephyrfs-coordinator/packages.md explains how.
+# `zephyrfs-setup-replica` replaces this file; /usr/share/doc/zephyrfs-coordinator/install.md explains how.
 grpc:
   listen_address: 127.0.0.1
 http:
