@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::{Value, json};
 use zephyrfs_tests::{TestStore, binary, until_ok};
 
-use super::StorageNetwork;
+use super::{SOON_INACTIVE, StorageNetwork};
 
 /// The value of the sample configuration, which leaves the retention at its default.
 const SAMPLE_GRACE: &str = "--set=coordinator.gc_grace=1h";
@@ -193,7 +193,7 @@ async fn shorter_retention_needs_a_confirmation_from_a_policy_and_from_the_confi
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_version_is_reported_apart_from_files_until_it_is_purged() {
-    let mut network = StorageNetwork::start_with(2, &[SAMPLE_GRACE]).await;
+    let mut network = StorageNetwork::start_with(2, &[SAMPLE_GRACE, SOON_INACTIVE]).await;
     network.store_versions("d/f", 100, 1).await;
     for store in &mut network.stores {
         store.kill().await;

@@ -39,11 +39,14 @@ use serde_json::Value;
 use tempfile::TempDir;
 use zephyrfs_tests::{ProcessOutput, Rest, TestNode, TestStore, run_to_end, until_ok};
 
-/// Nodes become inactive soon, and nothing waits for grace periods.
+/// Nothing waits for grace periods.
 const SETTINGS: &str = "coordinator:
-  {heartbeat_interval: 300ms, heartbeat_flush: 100ms, node_inactive_after: 2s, node_timeout: 5s, repair_delay: 0s,
+  {heartbeat_interval: 300ms, heartbeat_flush: 100ms, node_timeout: 5s, repair_delay: 0s,
    repair_delay_few: 0s, repair_delay_last: 0s, gc_grace: 0s, quarantine: 1s, brake_ratio: 1}
 ";
+
+/// For tests that wait until a stopped node is inactive. On a busy machine, a running node may become inactive too.
+const SOON_INACTIVE: &str = "--set=coordinator.node_inactive_after=2s";
 
 /// No repair delay ends during a test.
 const LONG_DELAYS: [&str; 3] = [

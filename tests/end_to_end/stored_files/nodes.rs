@@ -7,11 +7,11 @@ use axum::http::StatusCode;
 use tokio::net::TcpListener;
 use zephyrfs_tests::{TestStore, until, until_ok};
 
-use super::{StorageNetwork, chunk_ids};
+use super::{SOON_INACTIVE, StorageNetwork, chunk_ids};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_node_is_replaced_while_its_files_stay_readable() {
-    let mut network = StorageNetwork::start(6).await;
+    let mut network = StorageNetwork::start_with(6, &[SOON_INACTIVE]).await;
     let content = network.create("f", 5 << 20);
     network.put("f", &["--chunk-size", "1MiB"]).await;
     let chunk = &chunk_ids(&content, 1 << 20)[0];

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use zephyrfs_tests::{ProcessOutput, TestStore, run_to_end, until, until_ok};
 
-use super::StorageNetwork;
+use super::{SOON_INACTIVE, StorageNetwork};
 
 const OUT_OF_TRAFFIC: u16 = 509;
 
@@ -69,7 +69,7 @@ impl StorageNetwork {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_keeps_a_reserve_for_last_copies_and_remembers_its_traffic() {
-    let mut network = StorageNetwork::start(1).await;
+    let mut network = StorageNetwork::start_with(1, &[SOON_INACTIVE]).await;
     let mut limited = TestStore::start(&network.urls(), &["--monthly-traffic", "20MB"]).await;
     let content = network.create("file", 300_000);
     network.put("file", &["--durability", "2"]).await;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde_json::Value;
 use zephyrfs_tests::{TestGateway, TestStore, binary, until_ok};
 
-use super::{LONG_DELAYS, StorageNetwork, flip_bit};
+use super::{LONG_DELAYS, SOON_INACTIVE, StorageNetwork, flip_bit};
 
 const MIB: usize = 1 << 20;
 
@@ -92,7 +92,8 @@ impl StorageNetwork {
 #[tokio::test(flavor = "multi_thread")]
 async fn file_takes_half_the_space_heals_and_returns_to_copies() {
     // A node that stalls on a busy machine is replaced at once, and returns with surplus copies.
-    let mut network = StorageNetwork::start_with(7, &["--set=coordinator.trim_after=0s"]).await;
+    let mut network =
+        StorageNetwork::start_with(7, &["--set=coordinator.trim_after=0s", SOON_INACTIVE]).await;
     let content = network.create("large", 3 * MIB + 300_001);
     network.create("small", 1_000);
     network.put("large", &["--chunk-size", "1MiB"]).await;
@@ -300,7 +301,8 @@ async fn inventory_reveals_shards_of_the_wrong_size() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rescued_shards_are_read_and_repaired_from() {
-    let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
+    let settings = [&LONG_DELAYS[..], &[SOON_INACTIVE]].concat();
+    let mut network = StorageNetwork::start_with(6, &settings).await;
     network.ask("policy set / --data-shards 4").await;
     let content = network.create("f", MIB);
     network.put("f", &[]).await;

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use zephyrfs_tests::until;
 
-use super::{LONG_DELAYS, StorageNetwork};
+use super::{LONG_DELAYS, SOON_INACTIVE, StorageNetwork};
 
 async fn summary_with(network: &StorageNetwork, field: &str) -> Value {
     until(&format!("the summary has {field}"), async || {
@@ -19,6 +19,7 @@ async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
         "--set=coordinator.repair_delay=1h",
         "--set=backup.interval=1d",
         "--set=coordinator.gc_grace=1h",
+        SOON_INACTIVE,
     ];
     let mut network = StorageNetwork::start_with(3, &settings).await;
     // The replaced versions are kept, but they are not files.
@@ -58,7 +59,8 @@ async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_repair_is_announced_for_chunks_without_a_source() {
-    let mut network = StorageNetwork::start_with(1, &LONG_DELAYS).await;
+    let settings = [&LONG_DELAYS[..], &[SOON_INACTIVE]].concat();
+    let mut network = StorageNetwork::start_with(1, &settings).await;
     network.create("file", 1_000);
     network.put("file", &["--durability", "1"]).await;
     network.stores[0].kill().await;
@@ -73,7 +75,7 @@ async fn no_repair_is_announced_for_chunks_without_a_source() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shared_chunks_count_for_the_file_that_remains_after_deletions() {
-    let mut network = StorageNetwork::start_with(1, &[]).await;
+    let mut network = StorageNetwork::start_with(1, &[SOON_INACTIVE]).await;
     let (names, options) = (["a", "b", "c"], ["--durability", "1", "--chunk-size", "1KiB"]);
     let parts = names.map(|name| network.create(name, 1_024));
     std::fs::write(network.path("whole"), parts.concat()).unwrap();
