@@ -1,9 +1,9 @@
 //! Heartbeats: batching in the log and detection of silent nodes.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use serde_json::json;
-use zephyrfs_tests::{TestNode, until};
+use serde_json::{Value, json};
+use zephyrfs_tests::{TestNode, binary, until};
 
 async fn applied(node: &TestNode) -> u64 {
     node.rest().get("/api/v1/cluster").await.body["applied_index"]
@@ -52,42 +52,45 @@ const SHORT_INTERVALS: [&str; 6] = [
     "coordinator.node_inactive_after=1s",
 ];
 
+async fn until_logged_as_inactive(node: &TestNode, id: &str) {
+    until("the silent node is inactive", async || {
+        let events = node.events("Node inactive");
+        events.iter().any(|event| event["nodeID"] == id).then_some(())
+    })
+    .await;
+}
+
+async fn status(node: &TestNode, id: &str) -> Value {
+    node.rest().get(&format!("/api/v1/nodes/{id}")).await.body["status"].take()
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn pause_of_the_coordinator_makes_no_live_node_inactive() {
+async fn pause_of_the_coordinator_does_not_count_as_silence_of_a_node() {
+    const PAUSE: Duration = Duration::from_secs(3);
     let mut node = TestNode::start_with(&[], &SHORT_INTERVALS).await;
-    node.register_nodes(3).await;
     let rest = node.rest();
-    let inactive = || {
-        let events = node.events("Node inactive").into_iter();
-        Vec::from_iter(events.map(|event| event["nodeID"].to_string()))
-    };
-    // Nodes with higher numbers send heartbeats meanwhile. The first `earlier` events are ignored.
-    let until_inactive = async |silent: usize, earlier: usize| {
-        until("the silent node is inactive", async || {
-            let has_happened = inactive()[earlier..].contains(&format!("\"n{silent}\""));
-            for number in silent + 1..=3 {
-                let path = format!("/api/v1/nodes/n{number}/heartbeat");
-                assert_eq!(rest.post(&path, &json!({"stats": {}})).await.status, 200);
-            }
-            has_happened.then_some(())
-        })
-        .await;
-    };
+    let beat = json!({"stats": {}});
     // The leader has to lead for the whole timeout before it considers nodes as silent.
-    until_inactive(1, 0).await;
-    // On a busy machine, the first heartbeats of the other nodes may have come too late.
-    let before_pause = inactive().len();
-    node.pause(Duration::from_secs(3)).await;
+    node.register_nodes(1).await;
+    until_logged_as_inactive(&node, "n1").await;
+
+    let began = Instant::now();
+    node.register_nodes(2).await;
+    assert_eq!(rest.post("/api/v1/nodes/n2/heartbeat", &beat).await.status, 200);
+    node.pause(PAUSE).await;
+    until_logged_as_inactive(&node, "n2").await;
+    // A pause counts for at most a quarter of the timeout. A busy machine only makes this time longer.
+    let elapsed = began.elapsed();
+    assert!(
+        elapsed > PAUSE + Duration::from_millis(500),
+        "the node was inactive after {elapsed:?}"
+    );
     // With PostgreSQL, the lease of the leader has expired.
     until("heartbeats are accepted again", async || {
-        let response = rest
-            .post("/api/v1/nodes/n3/heartbeat", &json!({"stats": {}}))
-            .await;
+        let response = rest.post("/api/v1/nodes/n2/heartbeat", &beat).await;
         (response.status == 200).then_some(())
     })
     .await;
-    until_inactive(2, before_pause).await;
-    assert_eq!(inactive()[before_pause..], ["\"n2\""]);
     assert_eq!(node.stop().await, Some(0));
 }
 
@@ -96,25 +99,23 @@ async fn silent_node_is_inactive_until_next_heartbeat() {
     let mut node = TestNode::start_with(&[], &SHORT_INTERVALS).await;
     node.register_nodes(2).await;
     let rest = node.rest();
-    let status = async |id: &str| {
-        let body = rest.get(&format!("/api/v1/nodes/{id}")).await.body;
-        body["status"].as_str().map(str::to_owned)
-    };
-    until("n1 is inactive while n2 sends heartbeats", async || {
-        rest.post("/api/v1/nodes/n2/heartbeat", &json!({"stats": {}}))
-            .await;
-        (status("n1").await.as_deref() == Some("inactive")).then_some(())
+    let beat = json!({"stats": {}});
+    until("only n2, which sends heartbeats, is active", async || {
+        rest.post("/api/v1/nodes/n2/heartbeat", &beat).await;
+        let statuses = [status(&node, "n1").await, status(&node, "n2").await];
+        let active = rest.get("/api/v1/nodes/active").await.body;
+        (statuses == ["inactive", "active"] && active["total_nodes"] == 1).then_some(())
     })
     .await;
-    assert_eq!(status("n2").await.as_deref(), Some("active"));
-    assert_eq!(rest.get("/api/v1/nodes/active").await.body["total_nodes"], 1);
-    let response = rest
-        .post("/api/v1/nodes/n1/heartbeat", &json!({"stats": {}}))
-        .await;
+
+    // With the default timeout, the node cannot become inactive again before its status is read.
+    node.replace_program(&binary("coordinator"), &[]).await;
+    assert_eq!(status(&node, "n1").await, "inactive");
+    let response = node.rest().post("/api/v1/nodes/n1/heartbeat", &beat).await;
     assert_eq!(response.body["success"], true);
     assert_eq!(
-        status("n1").await.as_deref(),
-        Some("active"),
+        status(&node, "n1").await,
+        "active",
         "the node is not active before the next flush"
     );
     assert_eq!(node.stop().await, Some(0));
