@@ -1,7 +1,7 @@
 //! SIGTERM and SIGINT, also as process 1 of a container.
 
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::process::{Child, Command};
 use zephyrfs_tests::{TestNode, binary, send_signal, until};
@@ -41,26 +41,9 @@ async fn start_first(arguments: &[&str], environment: &[(&str, &str)]) -> (Child
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_are_accepted_until_load_balancers_have_noticed() {
-    let mut node = TestNode::start_with(&[("SHUTDOWN_DELAY", "3s")], &[]).await;
-    node.register_nodes(1).await;
-    assert!(send_signal("TERM", node.pid().unwrap()));
-    until("the replica is not ready", async || {
-        (node.health().get("/ready").await.status == 503).then_some(())
-    })
-    .await;
-    for _ in 0..20 {
-        // Each request opens a connection.
-        let response = node.rest().send("GET", "/api/v1/nodes/n1", None).await;
-        assert_eq!(response.unwrap().status, 200);
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    assert_eq!(node.wait_for_exit().await, Some(0));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn second_signal_ends_the_delay() {
+async fn connections_are_accepted_during_the_delay_until_a_second_signal() {
     let mut node = TestNode::start_with(&[("SHUTDOWN_DELAY", "1h")], &[]).await;
+    node.register_nodes(1).await;
     let process = node.pid().unwrap();
     assert!(send_signal("TERM", process));
     until("the coordinator stops", async || {
@@ -71,8 +54,22 @@ async fn second_signal_ends_the_delay() {
         (node.health().get("/ready").await.status == 503).then_some(())
     })
     .await;
+    for _ in 0..20 {
+        // Each request opens a connection.
+        let response = node.rest().send("GET", "/api/v1/nodes/n1", None).await;
+        assert_eq!(response.unwrap().status, 200);
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     assert!(send_signal("TERM", process));
     assert_eq!(node.wait_for_exit().await, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn coordinator_exits_after_the_delay() {
+    let mut node = TestNode::start_with(&[("SHUTDOWN_DELAY", "1s")], &[]).await;
+    let began = Instant::now();
+    assert_eq!(node.stop().await, Some(0));
+    assert!(began.elapsed() >= Duration::from_secs(1), "{:?}", began.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
