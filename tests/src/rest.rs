@@ -37,6 +37,7 @@ fn build(builder: ClientBuilder) -> reqwest::Client {
 pub struct Rest {
     client: reqwest::Client,
     base: String,
+    deadline: Option<Duration>,
 }
 
 impl Rest {
@@ -45,6 +46,7 @@ impl Rest {
         Self {
             client: client(reqwest::Client::builder()),
             base,
+            deadline: None,
         }
     }
 
@@ -56,6 +58,7 @@ impl Rest {
         Self {
             client: client(reqwest::Client::builder().timeout(timeout)),
             base,
+            deadline: None,
         }
     }
 
@@ -71,6 +74,16 @@ impl Rest {
                     .tls_backend_preconfigured(tls),
             ),
             base,
+            deadline: None,
+        }
+    }
+
+    /// Returns a client whose requests ask the coordinator to give up after this time.
+    #[must_use]
+    pub fn with_deadline(&self, deadline: Duration) -> Self {
+        Self {
+            deadline: Some(deadline),
+            ..self.clone()
         }
     }
 
@@ -115,6 +128,9 @@ impl Rest {
         }
         if let Some(key) = key {
             request = request.header("Idempotency-Key", key);
+        }
+        if let Some(deadline) = self.deadline {
+            request = request.header("Request-Timeout", format!("{}ms", deadline.as_millis()));
         }
         let response = request.send().await?;
         let index = response.headers().get("x-applied-index");

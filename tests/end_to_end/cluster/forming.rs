@@ -1,5 +1,7 @@
 //! Replicas with the same command line form a cluster, and re-form it after a restart.
 
+use std::time::Duration;
+
 use serde_json::json;
 use zephyrfs_tests::{ClusterOptions, TestCluster, until_ok};
 
@@ -81,8 +83,7 @@ async fn any_replica_serves_requests_before_and_after_full_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_without_peers_refuses_requests_and_reports_reason() {
-    let options = ClusterOptions::new(3).set("limits.request_timeout", "1s");
-    let mut cluster = TestCluster::prepare(options).await;
+    let mut cluster = TestCluster::prepare(ClusterOptions::new(3)).await;
     cluster.replica_mut("a").start();
     let alone = cluster.replica("a");
     let waiting = until_ok("the replica reports that its peers do not respond", async || {
@@ -98,9 +99,10 @@ async fn replica_without_peers_refuses_requests_and_reports_reason() {
     let waiting = waiting.await;
     assert!(waiting.contains("all listeners accept connections"), "{waiting}");
     assert_eq!(alone.probe("/live").await, Some(200));
-    let written = alone.rest().post("/api/v1/files/register", &file("early")).await;
-    let read = alone.rest().get("/api/v1/nodes").await;
-    let local = alone.rest().get("/api/v1/nodes?consistency=local").await;
+    let hurried = alone.rest().with_deadline(Duration::from_secs(1));
+    let written = hurried.post("/api/v1/files/register", &file("early")).await;
+    let read = hurried.get("/api/v1/nodes").await;
+    let local = hurried.get("/api/v1/nodes?consistency=local").await;
     for refused in [written, read, local] {
         assert_eq!(refused.status, 503, "{refused:?}");
     }

@@ -1,7 +1,6 @@
 //! An idempotency key has one effect and one response, whichever replica handles it and whichever fails.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use serde_json::json;
 use zephyrfs_tests::{ClusterOptions, Response, Rest, TestCluster, until_ok};
@@ -10,9 +9,6 @@ use super::files::listed;
 
 /// Number of concurrent registrations: enough that some are between commit and response when the leader dies.
 const CONCURRENT_REQUESTS: usize = 64;
-
-/// Request timeout of clients, since a killed replica may never respond.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Registers a node without an id, so that every effect generates another id.
 async fn register(rest: &Rest, number: usize) -> Result<Response, String> {
@@ -26,13 +22,9 @@ async fn register(rest: &Rest, number: usize) -> Result<Response, String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idempotency_key_applies_once_when_leader_dies_before_response() {
-    let options = ClusterOptions::new(3).set("limits.request_timeout", "5s");
-    let mut cluster = TestCluster::start(options).await;
+    let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
     let leader = cluster.until_leader().await;
-    let at_leader = cluster
-        .replica(&leader)
-        .endpoints()
-        .rest_with_timeout(CLIENT_TIMEOUT);
+    let at_leader = cluster.replica(&leader).rest().clone();
     // Each client continues until the leader stops responding, so the number of concurrent requests is constant.
     let clients: Vec<_> = (0..CONCURRENT_REQUESTS)
         .map(|client| {

@@ -1,5 +1,7 @@
 //! Network partitions between replicas. Clients still reach all of them.
 
+use std::time::Duration;
+
 use serde_json::json;
 use tonic::Code;
 use zephyrfs_proto::coordinator::NodeHeartbeatRequest;
@@ -10,10 +12,7 @@ use super::files::{assert_all_registered, file, register};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test root"]
 async fn isolated_leader_never_returns_stale_reads() {
-    let options = ClusterOptions::new(3)
-        .with_links()
-        .set("limits.request_timeout", "2s");
-    let mut cluster = TestCluster::start(options).await;
+    let mut cluster = TestCluster::start(ClusterOptions::new(3).with_links()).await;
     cluster.register_nodes(4).await;
     let mut files = vec!["before".to_owned()];
     register(cluster.replica("a").rest(), &files[0]).await;
@@ -24,7 +23,11 @@ async fn isolated_leader_never_returns_stale_reads() {
 
     // A client reads from the isolated leader continuously until the links are healed. Every response must be a refusal
     // or current.
-    let watched = cluster.replica(&cut_off).rest().clone();
+    let hurried = cluster
+        .replica(&cut_off)
+        .rest()
+        .with_deadline(Duration::from_secs(2));
+    let watched = hurried.clone();
     let (stop, mut stopped) = tokio::sync::oneshot::channel::<()>();
     let (written, mut is_written) = tokio::sync::watch::channel(false);
     let watcher = tokio::spawn(async move {
@@ -55,16 +58,12 @@ async fn isolated_leader_never_returns_stale_reads() {
     assert_eq!(local.status, 404, "{local:?}");
     assert!(cluster.links().dropped_packets() > 0, "no packet was dropped");
     for round in 0..5 {
-        let refused = cluster.replica(&cut_off).rest().get("/api/v1/files/after").await;
+        let refused = hurried.get("/api/v1/files/after").await;
         assert!([503, 504].contains(&refused.status), "{refused:?}");
         files.push(format!("round {round}"));
         register(cluster.replica(&others[round % 2]).rest(), files.last().unwrap()).await;
     }
-    let write = cluster
-        .replica(&cut_off)
-        .rest()
-        .post("/api/v1/files/register", &file("cut off"))
-        .await;
+    let write = hurried.post("/api/v1/files/register", &file("cut off")).await;
     assert!([503, 504].contains(&write.status), "{write:?}");
     until("the isolated replica is not ready", async || {
         (cluster.replica(&cut_off).probe("/ready").await == Some(503)).then_some(())

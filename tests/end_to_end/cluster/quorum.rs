@@ -1,13 +1,14 @@
 //! Without a quorum no write is acknowledged, and no acknowledged write is lost.
 
+use std::time::Duration;
+
 use zephyrfs_tests::{ClusterOptions, TestCluster, until_ok};
 
 use super::files::{assert_all_registered, assert_present, file, register};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lone_survivor_refuses_requests_until_second_replica_returns() {
-    let options = ClusterOptions::new(3).set("limits.request_timeout", "2s");
-    let mut cluster = TestCluster::start(options).await;
+    let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
     cluster.register_nodes(4).await;
     let mut files = vec!["before".to_owned()];
     register(cluster.replica("a").rest(), &files[0]).await;
@@ -33,16 +34,14 @@ async fn lone_survivor_refuses_requests_until_second_replica_returns() {
         Some(200),
         "a restart would not help it"
     );
+    let hurried = alone.rest().with_deadline(Duration::from_secs(2));
     // The first write may still be forwarded to the killed leader, so its outcome may be unknown. The second one must
     // be refused.
-    let refused = alone.rest().post("/api/v1/files/register", &file("first")).await;
+    let refused = hurried.post("/api/v1/files/register", &file("first")).await;
     assert!([503, 504].contains(&refused.status), "{refused:?}");
-    let refused = alone
-        .rest()
-        .post("/api/v1/files/register", &file("refused"))
-        .await;
+    let refused = hurried.post("/api/v1/files/register", &file("refused")).await;
     assert_eq!(refused.status, 503, "{refused:?}");
-    let refused = alone.rest().get("/api/v1/files/before").await;
+    let refused = hurried.get("/api/v1/files/before").await;
     assert!([503, 504].contains(&refused.status), "{refused:?}");
     assert_present(alone.rest(), &files, "?consistency=local").await;
     assert_eq!(alone.probe("/live").await, Some(200));
