@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use zephyrfs_tests::{ClusterOptions, PostgresServer, Rest, TestCluster, TestNode, until};
+use zephyrfs_tests::{ClusterOptions, PostgresServer, Rest, TestCluster, TestNode, binary, until};
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -120,7 +120,9 @@ async fn file_appears_or_changes_only_with_enough_confirmed_copies() {
 async fn abandoned_upload_and_deleted_file_expire() {
     let settings = ["upload_timeout=3s", "gc_grace=3s", "heartbeat_interval=300ms"]
         .map(|setting| format!("--set=coordinator.{setting}"));
-    let mut node = TestNode::start_with(&[], &settings.each_ref().map(String::as_str)).await;
+    let settings = settings.each_ref().map(String::as_str);
+    // The first upload must not expire before its commit.
+    let mut node = TestNode::start_with(&[], &settings[1..]).await;
     let rest = &node.rest();
     register_nodes(rest).await;
     let begun = begin(rest, "deleted", &["a".to_owned()], 10).await;
@@ -130,6 +132,8 @@ async fn abandoned_upload_and_deleted_file_expire() {
         rest.request("DELETE", "/api/v1/files/deleted", None).await.status,
         200
     );
+    node.replace_program(&binary("coordinator"), &settings).await;
+    let rest = &node.rest();
     let begun = begin(rest, "abandoned", &["b".to_owned()], 10).await;
     until("both have expired", async || {
         (listed(rest, "uploads").await + listed(rest, "deleted-files").await == 0).then_some(())
