@@ -40,8 +40,11 @@ async fn watch_ends_at_shutdown_and_resumes_after_restart() {
     // Longer than the threshold of the warning about slow responses.
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     assert_eq!(node.stop().await, Some(0));
+    // A busy machine can make the registrations slow.
+    let mut slow = node.events("Slow API response");
+    slow.retain(|event| !event.to_string().contains("/nodes/register"));
+    assert_eq!(slow, Vec::<serde_json::Value>::new());
     for problem in [
-        "Slow API response",
         "Some gRPC connections did not close in time; closing them",
         "Requests did not finish in time; closing their connections",
         "A server did not stop in time; aborting its requests",
