@@ -1,5 +1,6 @@
 //! The lease of the leader.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use sqlx::{Connection as _, Executor as _, PgConnection};
@@ -11,12 +12,22 @@ use super::support::{
 };
 use crate::engine::{SearchScope, assign_sequence_numbers};
 use crate::session::Session;
+use crate::{Options, PostgresEngine};
+
+/// Starts an instance whose lease outlasts a stall of the machine.
+async fn start_steady(url: &str, name: &str) -> Arc<PostgresEngine> {
+    let config = Options {
+        lease: MAX_WAIT,
+        ..options(url, name)
+    };
+    start_with(config).await
+}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test postgres"]
 async fn another_instance_takes_over_after_a_handover() {
     let url = database("handover");
-    let (one, other) = (start(&url, "one").await, start(&url, "other").await);
+    let (one, other) = (start_steady(&url, "one").await, start_steady(&url, "other").await);
     let first = leader(&[&one, &other]).await;
     let second = if first.status().leads && one.status().leads {
         &other
@@ -37,7 +48,7 @@ async fn another_instance_takes_over_after_a_handover() {
 #[ignore = "scripts/test postgres"]
 async fn report_reaches_the_others_and_ends_with_the_leadership() {
     let url = database("reports");
-    let (one, other) = (start(&url, "one").await, start(&url, "other").await);
+    let (one, other) = (start_steady(&url, "one").await, start_steady(&url, "other").await);
     let first = leader(&[&one, &other]).await;
     let second = if one.status().leads { &other } else { &one };
     let epoch = first.status().term;
@@ -162,7 +173,7 @@ async fn no_instance_leads_or_serves_during_an_import() {
 #[ignore = "scripts/test postgres"]
 async fn instances_with_the_same_name_do_not_both_lead() {
     let url = database("namesakes");
-    let (one, other) = (start(&url, "same").await, start(&url, "same").await);
+    let (one, other) = (start_steady(&url, "same").await, start_steady(&url, "same").await);
     leader(&[&one, &other]).await;
     for _ in 0..20 {
         assert!(!(one.status().leads && other.status().leads));

@@ -182,12 +182,13 @@ pub(super) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
 
 /// Waits until one of the instances leads, and returns it.
 pub(super) async fn leader<'e>(engines: &[&'e Arc<PostgresEngine>]) -> &'e Arc<PostgresEngine> {
-    let leads = |engine: &&&Arc<PostgresEngine>| engine.status().leads;
+    let mut found = None;
     wait_until("an instance leads", || {
-        engines.iter().any(|engine| leads(&engine))
+        found = engines.iter().copied().find(|engine| engine.status().leads);
+        found.is_some()
     })
     .await;
-    engines.iter().find(leads).unwrap()
+    found.unwrap()
 }
 
 /// A proposal with a new id.
