@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 use tonic::Code;
 
 use crate::operation::Operation;
@@ -107,13 +107,10 @@ async fn retried_writes_keep_their_idempotency_key() {
 #[tokio::test]
 async fn unreachable_endpoint_is_skipped() {
     let coordinator = FakeCoordinator::start().await;
-    // The listener is dropped, so connections to this port are refused.
-    let dead = TcpListener::bind("127.0.0.1:0")
-        .await
-        .unwrap()
-        .local_addr()
-        .unwrap();
-    let dead = format!("http://{dead}");
+    // The socket does not listen, so connections are refused, and no other test can take its port.
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let dead = format!("http://{}", socket.local_addr().unwrap());
     let options = [
         "--endpoint",
         &dead,
