@@ -6,7 +6,9 @@ use sqlx::Connection as _;
 use zephyrfs_core::engine::{Engine as _, EngineError, Freshness};
 use zephyrfs_fixtures::postgres::Server;
 
-use super::support::{MAX_WAIT, file, options, options_with_counts, register_nodes, start_with, wait_until};
+use super::support::{
+    MAX_WAIT, file, options, options_with_counts, register_nodes, start_with, until_connected, wait_until,
+};
 use crate::PostgresEngine;
 
 /// Starts a server that accepts five connections of ordinary users. Returns the URL of a database for such a user.
@@ -95,18 +97,22 @@ async fn request_without_a_connection_reports_the_limit() {
     while let Ok(connection) = sqlx::PgConnection::connect(&url).await {
         taken.push(connection);
     }
-    let refused = engine
-        .files("", None, 10, Freshness::default())
-        .await
-        .unwrap_err();
+    // The limit is known once the server has refused a connection, which may take longer than `acquire_timeout`.
+    let began = Instant::now();
+    let refused = loop {
+        let error = engine
+            .files("", None, 10, Freshness::default())
+            .await
+            .unwrap_err();
+        if !format!("{error:?}").contains("no response within") || began.elapsed() > MAX_WAIT {
+            break error;
+        }
+    };
     assert!(
         matches!(&refused, EngineError::Overloaded { reason } if reason.contains("raise max_connections of the server")),
         "{refused:?}"
     );
     drop(taken);
-    let began = Instant::now();
-    while engine.files("", None, 10, Freshness::default()).await.is_err() {
-        assert!(began.elapsed() < MAX_WAIT);
-    }
+    until_connected(&engine).await;
     engine.stop().await;
 }

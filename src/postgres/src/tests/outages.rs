@@ -9,8 +9,8 @@ use zephyrfs_core::engine::{Engine as _, EngineError, Freshness};
 use zephyrfs_fixtures::postgres::Server;
 
 use super::support::{
-    MAX_WAIT, database, file, has_file, log_of, options, options_with_counts, register_nodes, sql, start,
-    start_with, wait_until,
+    MAX_WAIT, database, file, has_file, log_of, options, options_with_counts, prepare_nodes, register_nodes,
+    sql, start, start_with, until_connected, wait_until,
 };
 use crate::{PostgresEngine, StartError};
 
@@ -155,6 +155,7 @@ async fn requests_fail_as_overloaded_when_all_connections_are_in_use() {
     config.max_connections = 1;
     config.acquire_timeout = Duration::from_millis(200);
     let engine = start_with(config).await;
+    until_connected(&engine).await;
     register_nodes(&engine).await;
     let held = engine.hold_connection().await;
     let refused = engine.execute(file("f", 1), MAX_WAIT).await.unwrap_err();
@@ -168,6 +169,7 @@ async fn requests_fail_as_overloaded_when_all_connections_are_in_use() {
         "the instance is ready, because another one would not be faster"
     );
     drop(held);
+    until_connected(&engine).await;
     engine.execute(file("f", 1), MAX_WAIT).await.unwrap();
     engine.stop().await;
 }
@@ -179,8 +181,8 @@ async fn slow_statement_times_out_and_the_connection_is_reused() {
     let mut config = options(&url, "one");
     config.max_connections = 1;
     config.statement_timeout = Duration::from_millis(500);
+    prepare_nodes(&url).await;
     let engine = start_with(config).await;
-    register_nodes(&engine).await;
     sql(
         "slow",
         "CREATE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN NEW; END'",

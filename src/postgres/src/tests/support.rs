@@ -223,6 +223,22 @@ pub(super) async fn register_nodes(engine: &PostgresEngine) {
     }
 }
 
+/// Like [`register_nodes`], with an instance of its own, so that the short timeouts of a test do not apply.
+pub(super) async fn prepare_nodes(url: &str) {
+    let engine = start(url, "setup").await;
+    register_nodes(&engine).await;
+    engine.stop().await;
+}
+
+/// Waits until the pool has a connection. Opening one may take longer than a short `acquire_timeout`.
+pub(super) async fn until_connected(engine: &PostgresEngine) {
+    let began = Instant::now();
+    while let Err(error) = engine.files("", None, 10, Freshness::default()).await {
+        assert!(began.elapsed() < MAX_WAIT, "{error:?}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
 /// Returns true if the file exists.
 pub(super) async fn has_file(engine: &PostgresEngine, id: &str) -> bool {
     let reads = ReadSet {

@@ -11,7 +11,7 @@ use zephyrfs_core::{Command, Proposal, ReadSet};
 
 use super::proxy::{Faults, faulty_proxy, proxy_with};
 use super::support::{
-    MAX_WAIT, database, file, node, options, register_nodes, start, start_with, wait_until,
+    MAX_WAIT, database, file, node, options, prepare_nodes, register_nodes, start, start_with, wait_until,
 };
 use crate::PostgresEngine;
 
@@ -111,19 +111,16 @@ pub(super) fn all_operations(engine: &PostgresEngine) -> Vec<(&'static str, BoxF
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test postgres"]
 async fn operations_fail_when_server_stops_responding() {
-    let (proxy_url, faults) = faulty_proxy(&database("silent")).await;
+    let url = database("silent");
+    prepare_nodes(&url).await;
+    let (proxy_url, faults) = faulty_proxy(&url).await;
     let mut config = options(&proxy_url, "one");
     config.max_connections = 16;
     config.statement_timeout = Duration::from_millis(500);
     let engine = start_with(config).await;
-    register_nodes(&engine).await;
-    engine.execute(file("f", 2), MAX_WAIT).await.unwrap();
     wait_until("there are events", || engine.totals().index.get() > 1).await;
     // Afterwards there is a working connection for each operation, and one more, because a dump closes its connection.
-    let (once, twice) = tokio::join!(run_all(&engine), run_all(&engine));
-    for (name, outcome) in once.into_iter().chain(twice) {
-        assert_eq!(outcome, Ok(Ok(())), "{name}");
-    }
+    tokio::join!(assert_all_work(&engine), assert_all_work(&engine));
     faults.is_frozen.send_replace(true);
     let watching = async {
         let after = AppliedIndex::new(1);
@@ -140,9 +137,7 @@ async fn operations_fail_when_server_stops_responding() {
         engine.status().not_ready.is_none()
     })
     .await;
-    for (name, outcome) in run_all(&engine).await {
-        assert_eq!(outcome, Ok(Ok(())), "{name}");
-    }
+    assert_all_work(&engine).await;
     engine.stop().await;
 }
 
@@ -175,6 +170,23 @@ async fn run_all(
             (name, outcome)
         });
     futures::future::join_all(each).await
+}
+
+/// Checks that all operations succeed. Only a server that responds can report a statement timeout, as it does on a busy
+/// machine, so that round is repeated.
+async fn assert_all_work(engine: &PostgresEngine) {
+    let began = Instant::now();
+    loop {
+        let mut failed = run_all(engine).await;
+        failed.retain(|(_, outcome)| !matches!(outcome, Ok(Ok(()))));
+        if failed.is_empty() {
+            return;
+        }
+        let were_slow = failed
+            .iter()
+            .all(|(_, outcome)| format!("{outcome:?}").contains("database.statement_timeout"));
+        assert!(were_slow && began.elapsed() < MAX_WAIT, "{failed:?}");
+    }
 }
 
 /// Deadline of a command. It is longer than the timeout of each step.

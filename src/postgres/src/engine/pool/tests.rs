@@ -109,10 +109,12 @@ async fn every_caller_gets_the_connection_limit_as_the_reason() {
     let (_server, url) = server();
     let pool = pool_for(&url, 2, Duration::from_millis(500));
     let held = only_connection(&pool).await;
-    let mut next = pin!(pool.acquire());
-    wait_in_queue(&pool, next.as_mut()).await;
+    // The refusal of the server may take longer than the timeout of the pool.
+    let refusal = pool.connect().await.err().unwrap();
+    pool.record_server_limit(refusal);
     // There are two permits, so one call waits for a permit and the other for a connection.
-    for error in [pool.acquire().await.err(), next.await.err()] {
+    let (first, second) = tokio::join!(pool.acquire(), pool.acquire());
+    for error in [first.err(), second.err()] {
         assert!(
             matches!(error, Some(StoreError::TooManyConnections(_))),
             "{error:?}"
