@@ -5,15 +5,14 @@ use std::time::Duration;
 use zephyrfs_tests::{Attempt, Load, PostgresServer, Rest, TestNode, run_to_end, until};
 
 /// Request timeout of clients, longer than that of the coordinator.
-const CLIENT_TIMEOUT: Duration = Duration::from_secs(20);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// Request timeout of the coordinator.
+/// Deadline of requests during an outage of the database.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 async fn instance(url: &str, name: &str) -> TestNode {
     let environment = [("DATABASE_URL", url), ("REPLICA_NAME", name)];
-    let deadline = format!("limits.request_timeout={}s", DEADLINE.as_secs());
-    TestNode::start_with(&environment, &["--set", &deadline, "--set", "database.lease=1s"]).await
+    TestNode::start_with(&environment, &["--set", "database.lease=1s"]).await
 }
 
 fn apis(instances: &[&TestNode]) -> Vec<(String, Rest)> {
@@ -96,7 +95,10 @@ async fn database_crash_loses_no_acknowledged_write_and_service_resumes() {
     let url = server.url("zephyrfs");
     let (mut one, mut other) = (instance(&url, "one").await, instance(&url, "other").await);
     one.register_nodes(4).await;
-    let both = apis(&[&one, &other]);
+    let mut both = apis(&[&one, &other]);
+    for (_, rest) in &mut both {
+        *rest = rest.with_deadline(DEADLINE);
+    }
     let load = Load::start("f", &both, 4);
     for _ in 0..2 {
         load.until_acknowledged(100, &names(&both)).await;
@@ -111,7 +113,7 @@ async fn database_crash_loses_no_acknowledged_write_and_service_resumes() {
                 live.status, 200,
                 "a restart would not help, so the instance must stay live: {live:?}"
             );
-            let refused = node.rest().get("/api/v1/files/f").await;
+            let refused = node.rest().with_deadline(DEADLINE).get("/api/v1/files/f").await;
             assert_eq!(refused.status, 503, "{refused:?}");
         }
         server.run();
