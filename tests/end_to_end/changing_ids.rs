@@ -233,6 +233,8 @@ async fn node_with_last_copies_under_an_earlier_id_is_not_released() {
     for id in ["before", "b", "c", "d"] {
         register(&coordinator, id, &format!("{id}:1"), json!({})).await;
     }
+    // Until the drain begins, repair could assign a chunk to the new id. That copy would then be the reported obstacle.
+    coordinator.pause_repair().await;
     // The second chunk is confirmed on the new id and on another node, so the number that the node reports shows nothing.
     let add_file = async |id: &str, owner: &str| {
         let file = json!({
@@ -268,6 +270,7 @@ async fn node_with_last_copies_under_an_earlier_id_is_not_released() {
         rest.post("/api/v1/nodes/after/drain", &json!({})).await.status,
         200
     );
+    assert_eq!(rest.post("/api/v1/repair/resume", &json!({})).await.status, 200);
     until("the drain is blocked", async || {
         let drain = rest.get("/api/v1/nodes/after/drain").await.body.to_string();
         drain.contains("may have the chunks of before").then_some(())
