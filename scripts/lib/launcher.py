@@ -2,18 +2,23 @@
 
 import contextlib
 import ctypes
+import functools
 import itertools
 import os
-import random
 import re
 import socket
 import subprocess
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 LOOPBACK = [f"{part}.listen_address=127.0.0.1" for part in ("grpc", "http", "health")]
+
+# Connections get higher ports from the kernel, and the Rust tests choose theirs from 25,000 upwards.
+PORT_BLOCKS = range(11_000, 25_000, 2_000)
+# A replica from `cluster init` also uses some of the ports that follow its first one.
+PORT_DISTANCE = 16
 
 
 def wait_for(condition: Callable[[], object], what: str, seconds: float = 180, pause: float = 0.1) -> None:
@@ -32,10 +37,26 @@ def is_free(port: int) -> bool:
     return True
 
 
+@functools.cache
+def own_ports() -> Iterator[int]:
+    """Locks a block of ports until this process ends, and returns an endless cycle through it."""
+    for first in PORT_BLOCKS:
+        with socket.socket(socket.AF_UNIX) as lock, contextlib.suppress(OSError):
+            lock.bind(f"\0zephyrfs-test-ports-{first}")
+            lock.detach()
+            return itertools.cycle(range(first, first + PORT_BLOCKS.step, PORT_DISTANCE))
+    raise RuntimeError("other tests use all blocks of ports; run fewer of them at a time")
+
+
 def free_ports(count: int) -> list[int]:
-    """Avoids the ports that the kernel hands out, which any connection could take before a server binds them."""
-    candidates = random.SystemRandom().sample(range(25_000, 32_000), 1_000)
-    return list(itertools.islice(filter(is_free, candidates), count))
+    """Returns ports that no other test or connection takes, even before their server starts or while it is down."""
+    ports = []
+    for port in itertools.islice(own_ports(), PORT_BLOCKS.step // PORT_DISTANCE):
+        if all(map(is_free, range(port, port + PORT_DISTANCE))):
+            ports.append(port)
+        if len(ports) == count:
+            return ports
+    raise RuntimeError(f"only {len(ports)} of {count} ports are free")
 
 
 def tree_cpu_seconds(pid: int) -> float:

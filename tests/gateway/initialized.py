@@ -12,19 +12,17 @@ import requests
 from support import User
 
 from lib.deployment import Deployment
-from lib.launcher import free_ports, is_free
+from lib.launcher import free_ports
 
-# The other ports of a replica follow its first one at these distances.
-REST, METRICS, PEERS = 10, 11, 12
+# The REST port of a replica follows its first port at this distance.
+REST = 10
 
 
 class InitializedCluster(Deployment):
     """One replica with the settings from `cluster init`. `binaries` can be changed between the starts of programs."""
 
     def initialize(self):
-        port = next(
-            port for port in free_ports(50) if all(is_free(port + distance) for distance in (REST, METRICS, PEERS))
-        )
+        [port] = free_ports(1)
         self.environment = {"PATH": os.environ["PATH"], "LOG_FORMAT": "json"}
         self.run("coordinator", "cluster", "init", f"127.0.0.1:{port}")
         self.run("coordinator", "key", "create", "gateway.key")

@@ -13,7 +13,7 @@ import pytest
 import requests
 from support import BINARIES, MIB, s3_client
 
-from lib.launcher import Process, free_ports, is_free, wait_for
+from lib.launcher import Process, free_ports, wait_for
 
 KIT = re.compile(r"zephyrfs-kit(-[A-Z2-7]{7}){8}")
 
@@ -250,10 +250,7 @@ def test_hub_grows_to_three_replicas_and_rejoins_them_after_its_loss(hub):
     hub.add_nodes()
     hub.run("file", "put", "-", "--id=a.txt", input="hello")
     (hub.root / "kit.txt").write_text(hub.kit())
-    ports = [port for port in free_ports(50) if all(is_free(port + distance) for distance in (10, 11, 12))]
-    first = ports[0]
-    second = next(port for port in ports if abs(port - first) > 20)
-    others = [f"127.0.0.1:{first}", f"127.0.0.1:{second}"]
+    others = [f"127.0.0.1:{port}" for port in free_ports(2)]
     hub.run("cluster", "add", *others, f"--dir={hub.directory}")
     for other in others:
         name = other.replace(":", "-")
