@@ -12,6 +12,8 @@ from typing import Any
 from lib.launcher import Launcher, Process, free_ports, wait_for
 
 FIRST_REPLICA = "replica-0"
+# With these settings, a stall of the machine causes no election.
+STABLE_LEADER = ("raft.election_timeout_min=8s", "raft.election_timeout_max=10s")
 
 
 @dataclass
@@ -97,6 +99,18 @@ class Deployment(Launcher):
     def command(self, *arguments: str) -> Any:
         """Runs a command of the operator, and returns its JSON."""
         return json.loads(self.run("coordinator", *arguments, *self.operator, "--output=json"))
+
+    def leader(self) -> str:
+        """Returns the leader's name. Waits if an election is in progress."""
+        name = ""
+
+        def has_leader() -> bool:
+            nonlocal name
+            name = self.command("cluster", "status").get("leader")
+            return name in self.replicas
+
+        wait_for(has_leader, "a leader")
+        return name
 
     def ask(self, route: str, body: object = None) -> Any:
         """Calls a route below /api/v1 of a plain cluster, with POST if there is a body. Returns its JSON."""

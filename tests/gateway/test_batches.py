@@ -103,7 +103,8 @@ def site():
     with contextlib.ExitStack() as stack:
         logging = ["log_statement=all", "log_parameter_max_length=0", "log_line_prefix=%u:"]
         postgres = Postgres(stack, "fsync=off", *logging)
-        settings = ["database.type=postgres", f"database.url={postgres.url()}"]
+        # With the default lease, a stall of five seconds would make the follower the leader.
+        settings = ["database.type=postgres", f"database.url={postgres.url()}", "database.lease=1m"]
         network = stack.enter_context(deployed(BINARIES, *settings, is_secure=True))
         add_follower(network, postgres)
         yield Site(network, postgres)

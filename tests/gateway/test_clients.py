@@ -51,7 +51,8 @@ def test_clients_outlast_failures(tmp_path):
         first.create_bucket(Bucket="boto")
         upload = create_upload(first, "boto", "continued")
         parts = [put_part(first, upload, 1, large[: 5 * MIB])]
-        leader, before = network.command("cluster", "status")["leader"], metric(plain, "gateway_received_bytes_total")
+        leader = network.leader()
+        before = metric(plain, "gateway_received_bytes_total")
         jobs = [
             pool.submit(rclone, plain, "sync", "--bwlimit=3M"),
             pool.submit(restic, plain, "backup", "source", "--limit-upload=3000"),

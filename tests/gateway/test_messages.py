@@ -18,7 +18,7 @@ from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
 from support import BINARIES
 
-from lib.deployment import deployed
+from lib.deployment import STABLE_LEADER, deployed
 from lib.launcher import free_ports, wait_for
 from lib.postgres import Postgres
 
@@ -27,7 +27,8 @@ DELAY = "--delay=2s"
 QUICK = [
     "coordinator.heartbeat_interval=500ms",
     "coordinator.heartbeat_flush=200ms",
-    "coordinator.node_inactive_after=4s",
+    # A stall of the machine must not cause messages about live nodes.
+    "coordinator.node_inactive_after=15s",
 ]
 FILES = 25
 
@@ -332,11 +333,11 @@ def test_failing_receiver_is_a_problem_and_loses_nothing_when_the_leader_changes
             url = Postgres(stack, "fsync=off").url()
             network = stack.enter_context(deployed(BINARIES, "database.type=postgres", f"database.url={url}", nodes=0))
         else:
-            network = stack.enter_context(deployed(BINARIES, replicas=3, nodes=0))
+            network = stack.enter_context(deployed(BINARIES, *STABLE_LEADER, replicas=3, nodes=0))
         working = Hook(stack)
         failing = Hook(stack)
         failing.status = 500
-        network.command("notify", "add", working.url, DELAY)
+        working_id = network.command("notify", "add", working.url, DELAY)["id"]
         failing_id = network.command("notify", "add", failing.url, DELAY)["id"]
 
         network.command("repair", "pause")
@@ -345,11 +346,12 @@ def test_failing_receiver_is_a_problem_and_loses_nothing_when_the_leader_changes
         network.command("repair", "resume")
         wait_for(lambda: "ended" in working.states("repair_paused"), "the end of the pause", 60)
 
-        def waiting():
-            return sum(item["waiting"] for item in network.command("notify", "list")["items"])
+        def are_ledgers_stored():
+            waiting = {item["id"]: item["waiting"] for item in network.command("notify", "list")["items"]}
+            return waiting[working_id] == 0 and waiting[failing_id] >= 2
 
-        wait_for(lambda: waiting() == 2, "the stored ledgers", 60, 0.5)
-        leader = network.command("cluster", "status")["leader"]
+        wait_for(are_ledgers_stored, "the stored ledgers", 60, 0.5)
+        leader = network.leader()
         network.replicas[leader].kill()
         network.start_replica(leader)
         failing.status = 200
