@@ -1,29 +1,36 @@
 """The log entries and syncs of small requests in a secure cluster, while each sync takes a fixed time."""
 
 import os
+import re
 import shlex
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 import requests
 from support import BINARIES
 
-from lib.deployment import deployed
-from lib.launcher import wait_for
+from lib.deployment import STABLE_LEADER, deployed
 
 SYNCS = "fsync,fdatasync,syncfs"
-SYNC_MICROSECONDS = 50_000
 CONNECTIONS = 32
 
 
 @pytest.fixture(scope="module")
 def traced(tmp_path_factory):
-    """A directory of programs whose syncs are delayed, and listed in PROGRAM.syncs."""
+    """A directory of programs whose syncs never reach the disk, and are listed in PROGRAM.syncs."""
     directory = tmp_path_factory.mktemp("traced")
+    library = directory / "slow_disk.so"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("slow_disk.c")], check=True)
+    # Nodes share no syncs while other programs have much unwritten data.
+    memory = re.sub(r"^(Dirty|Writeback):.*", r"\1: 0 kB", Path("/proc/meminfo").read_text(), flags=re.MULTILINE)
+    (directory / "meminfo").write_text(memory)
     (directory / "gateway").symlink_to(BINARIES.resolve() / "gateway")
     for program in ("coordinator", "store"):
         command = ["strace", "--daemonize", "--follow-forks", "--seccomp-bpf", "--quiet=all", "--signal=none"]
-        command += [f"--trace={SYNCS}", f"--inject={SYNCS}:delay_enter={SYNC_MICROSECONDS}"]
+        command += [f"--trace={SYNCS}", f"--inject={SYNCS}:retval=0"]
+        command += [f"--env=LD_PRELOAD={library}", f"--env=DISK_CONTROL={directory}"]
         command += ["--output-append-mode", f"--output={directory / program}.syncs", str(BINARIES.resolve() / program)]
         (directory / program).write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
         (directory / program).chmod(0o755)
@@ -66,11 +73,19 @@ class Cluster:
 
 @pytest.fixture(scope="module")
 def cluster(traced):
-    with deployed(traced, replicas=3, is_secure=True) as network:
+    with deployed(traced, *STABLE_LEADER, replicas=3, is_secure=True) as network:
         cluster = Cluster(network, traced)
         # The first requests create the keys for tickets.
         cluster.send("PUT", new_files(4), 4)
         yield cluster
+
+
+@pytest.fixture
+def slow_syncs(cluster, traced):
+    """Makes a sync take longer than the work for all concurrent requests, even on a busy machine."""
+    (traced / "slow").touch()
+    yield
+    (traced / "slow").unlink()
 
 
 def new_files(count):
@@ -85,19 +100,12 @@ def test_lone_put_takes_at_most_three_log_entries(cluster):
     cluster.send("GET", files, 1)
 
 
+@pytest.mark.usefixtures("slow_syncs")
 def test_concurrent_requests_of_several_callers_share_entries_and_syncs(cluster):
-    files = {}
-
-    def put_together():
-        # Nodes share no syncs while other programs have much unwritten data, so a round may have to be repeated.
-        os.sync()
-        files.clear()
-        files.update(new_files(6 * CONNECTIONS))
-        entries, syncs = cluster.send("PUT", files, CONNECTIONS)
-        print(f"{entries:.2f} entries and {syncs:.2f} syncs for each put")
-        assert entries <= 1
-        return syncs <= 2
-
-    wait_for(put_together, "a round with at most two syncs for each put")
+    files = new_files(4 * CONNECTIONS)
+    entries, syncs = cluster.send("PUT", files, CONNECTIONS)
+    print(f"{entries:.2f} entries and {syncs:.2f} syncs for each put")
+    assert entries <= 1
+    assert 0 < syncs <= 2
     assert cluster.send("GET", files, CONNECTIONS)[0] <= 0.1
     assert cluster.send("DELETE", files, CONNECTIONS)[0] <= 0.5
