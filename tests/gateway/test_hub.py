@@ -16,6 +16,8 @@ from support import BINARIES, MIB, s3_client
 from lib.launcher import Process, free_ports, wait_for
 
 KIT = re.compile(r"zephyrfs-kit(-[A-Z2-7]{7}){8}")
+# The last node to answer may be the only one with the newest backup.
+ALL_NODES = ("--nodes=3", "--wait=1s")
 
 
 class Hub:
@@ -78,7 +80,7 @@ class Hub:
         config.write_text(config.read_text().replace("backup:\n", "backup:\n  node_interval: 2s\n"))
 
     def files_in_backup(self):
-        rehearsal = self.attempt("backup", "recover", "localhost", f"--dir={self.directory}", "--dry-run", "--wait=1s")
+        rehearsal = self.attempt("backup", "recover", "localhost", f"--dir={self.directory}", "--dry-run", *ALL_NODES)
         found = re.search(r"Files +(\d+)", rehearsal.stdout)
         return int(found[1]) if found else 0
 
@@ -235,7 +237,7 @@ def test_kit_brings_back_a_hub_whose_cas_were_replaced(hub):
     waiting.kill()
 
     (hub.root / "kit.txt").write_text(f"My kit:\r\n{kit.lower()}\r\n", encoding="utf-16")
-    hub.start("--recover=kit.txt", "--wait=1s")
+    hub.start("--recover=kit.txt", *ALL_NODES)
     assert "S3 clients fail until" in hub.process.log()
     wait_for(lambda: hub.can_read("ana/a.txt", "hello"), "the file")
     assert hub.request("GET", "/" + link["path"].lstrip("/")).text == "hello"
@@ -264,7 +266,7 @@ def test_hub_grows_to_three_replicas_and_rejoins_them_after_its_loss(hub):
     shutil.rmtree(hub.directory)
     hub.start("--recover=kit.txt", f"--join={','.join(others)}")
     wait_for(tolerates_a_failure, "the hub to vote again", pause=0.5)
-    assert hub.can_read("a.txt", "hello")
+    assert hub.run("file", "get", "a.txt", "--to=-") == "hello"
 
 
 def test_very_first_link_signs_a_laptop_in_and_the_operator_stays_signed_in(hub):
