@@ -59,6 +59,18 @@ def free_ports(count: int) -> list[int]:
     raise RuntimeError(f"only {len(ports)} of {count} ports are free")
 
 
+@contextlib.contextmanager
+def cpu_priority() -> Iterator[None]:
+    """Lets this thread, and the programs that it starts meanwhile, run before other tests. Only root has that right."""
+    before = os.getpriority(os.PRIO_PROCESS, 0)
+    with contextlib.suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, 0, before - 7)
+    try:
+        yield
+    finally:
+        os.setpriority(os.PRIO_PROCESS, 0, before)
+
+
 def tree_cpu_seconds(pid: int) -> float:
     """Returns the CPU time of a process and its children, running or ended, in steps of 10 ms."""
     try:

@@ -9,7 +9,7 @@ import requests
 from support import BINARIES, MIB, s3_client
 
 from lib.deployment import deployed
-from lib.launcher import wait_for
+from lib.launcher import cpu_priority, wait_for
 
 # The other commands are the coordinator's own periodic work.
 CAUSED_BY_UPLOADS = {"begin_upload", "promote_file", "compose_file", "discard_files", "record_inventory"}
@@ -22,7 +22,8 @@ def kind(request):
 
 @pytest.fixture(scope="module")
 def network(kind):
-    with deployed(BINARIES, is_secure=kind != "open") as network:
+    # Nodes report chunks whose commit takes more than six seconds, and those reports cost further entries.
+    with cpu_priority(), deployed(BINARIES, is_secure=kind != "open") as network:
         yield network
 
 

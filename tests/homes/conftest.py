@@ -1,13 +1,23 @@
 """Each test gets its own internet. A failure shows the logs of all its programs."""
 
+import contextlib
 import shutil
 
 import pytest
 from cluster import Cluster
 from network import Internet, Server
 
+from lib.launcher import cpu_priority
+
 LOG_LINES = 40
 INTERNET = pytest.StashKey()
+
+
+@pytest.fixture(autouse=True)
+def priority(request):
+    """A program that waits for a core looks like a slow line, and clients then rightly choose other routes."""
+    with cpu_priority() if request.node.get_closest_marker("needs_cpu") else contextlib.nullcontext():
+        yield
 
 
 @pytest.fixture

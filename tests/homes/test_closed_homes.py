@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from urllib.parse import urlsplit
 
+import pytest
 from cluster import Cluster
 from network import Home, Host, Server, at_home
 from programs import (
@@ -229,6 +230,7 @@ def test_upload_outlasts_a_restart_of_the_only_relay(internet, cluster):
     ana.assert_reads("photos", photos)
 
 
+@pytest.mark.needs_cpu
 def test_reader_prefers_direct_copies_to_relayed_ones(internet, cluster):
     Gateway(cluster, cluster.host, "relay")
     open_volunteers(cluster, "ben")

@@ -6,6 +6,7 @@ import time
 from contextlib import closing
 from http.client import HTTPConnection
 
+import pytest
 from network import Server, at_home
 from programs import Gateway, User, open_volunteers
 from support import TIMEOUT, random_files, wait_for
@@ -36,6 +37,7 @@ def read_first_byte(gateway, file):
         return response.read(1)
 
 
+@pytest.mark.needs_cpu
 def test_small_requests_take_few_round_trips(internet, cluster):
     open_volunteers(cluster, "ben", "cat", "dan")
     films = random_files(count=1, size=5 << 20)

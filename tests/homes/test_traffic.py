@@ -1,5 +1,6 @@
 """The bytes that cross a volunteer's line."""
 
+import pytest
 from network import Server, at_home
 from programs import Gateway, User, open_volunteers, sent_by
 from support import random_files, wait_for
@@ -22,6 +23,7 @@ def test_audits_move_no_whole_chunks(internet, cluster):
     assert sent_by(nodes) - sent_before < 3 * MIB
 
 
+@pytest.mark.needs_cpu
 def test_slow_node_sends_little_of_a_download(internet, cluster):
     *_, slow = open_volunteers(cluster, "ben", "cat", "dan")
     film = random_files(count=1, size=24 * MIB)

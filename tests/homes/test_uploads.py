@@ -3,6 +3,7 @@
 import os
 from pathlib import Path
 
+import pytest
 from cluster import Cluster
 from network import Server, at_home
 from programs import NODE_PORT, REACHED_DIRECTLY, Gateway, Node, User, open_volunteers, relayed_volunteers
@@ -26,6 +27,7 @@ def times_sent(line, size, upload):
     return ratio
 
 
+@pytest.mark.needs_cpu
 def test_uploads_cross_a_slow_uplink_once(internet, cluster):
     Gateway(cluster, cluster.host, "relay")
     open_volunteers(cluster, "ben", "cat")
@@ -48,6 +50,7 @@ def test_uploads_cross_a_slow_uplink_once(internet, cluster):
     assert times_sent(line, 4 * MB, lambda: gateway.request("PUT", "ana/film", os.urandom(4 * MB))) < 1.2
 
 
+@pytest.mark.needs_cpu
 def test_small_files_cross_a_slow_uplink_once(internet, cluster):
     open_volunteers(cluster, "ben", "cat", "dan")
     ana = User(cluster, at_home(internet, "ana"))
@@ -80,6 +83,7 @@ def test_unchanged_mirror_downloads_little(internet, cluster):
     assert per_file < 100
 
 
+@pytest.mark.needs_cpu
 def test_nodes_with_slower_uplinks_forward_little(internet, cluster):
     nodes = open_volunteers(cluster, "ben", "cat")
     for node in nodes:
@@ -97,6 +101,7 @@ def test_nodes_with_slower_uplinks_forward_little(internet, cluster):
     assert sum(sent) < 20 * MB
 
 
+@pytest.mark.needs_cpu
 def test_limits_of_nodes_are_not_taken_for_a_slow_uplink(internet, cluster):
     nodes = []
     for name in ("ben", "cat", "dan"):
