@@ -25,6 +25,11 @@ def status(node):
     return json.loads(store(node, "status", "--json"))
 
 
+def state(node):
+    """Returns the coordinator's answer. A node reports "unknown" if that takes more than four seconds."""
+    return wait_for(lambda: status(node)["state"], lambda found: found != "unknown")
+
+
 def test_limits_apply_to_the_line_but_not_to_the_lan(internet, cluster):
     rate = 500_000
     ben = volunteer_with(cluster, "ben", "--upload-rate=4Mbit/s", "--download-rate=500kB/s")
@@ -92,15 +97,15 @@ def test_volunteer_pauses_and_leaves(internet, cluster):
     others += open_volunteers(cluster, "eve")
 
     store(ben, "pause", "--for=2h")
-    assert status(ben)["state"] == "paused"
+    assert state(ben) == "paused"
     store(ben, "resume")
-    assert status(ben)["state"] == "active"
+    assert state(ben) == "active"
 
     cluster.run("repair", "pause")
     assert "safe" not in store(ben, "leave", "--no-wait")
-    assert status(ben)["state"] == "leaving"
+    assert state(ben) == "leaving"
     store(ben, "leave", "--cancel")
-    assert status(ben)["state"] == "active"
+    assert state(ben) == "active"
     cluster.run("repair", "resume")
 
     chunks = ben.chunks()

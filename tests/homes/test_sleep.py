@@ -12,7 +12,6 @@ FILE_SIZE = 1_000_000
 # Seconds. Several times the delays below, so that repair would have copied everything.
 NIGHT = 5
 TIMERS = {
-    "coordinator.node_inactive_after": "8s",
     "coordinator.repair_delay": "1s",
     "coordinator.repair_delay_few": "1s",
     "coordinator.repair_delay_last": "1s",

@@ -83,7 +83,7 @@ def test_packaged_node_joins_waits_for_its_disk_and_gets_new_ones(world, cluster
 
     # Limits that are not named stay, also with a new invitation.
     home.run(f"sudo store join {invite(cluster, 'ben')} /mnt/disk --upload-rate none")
-    found = wait_for(lambda: status(home), lambda found: found["stored"])
+    found = wait_for(lambda: status(home), lambda found: found.get("stored"))
     assert (found["stored"]["capacity"], found["upload_rate"]) == (10**9, None)
     assert_fails(home, f"sudo store join {invite(cluster, 'cat')} /mnt/disk", 2, "this is the node ben")
 
