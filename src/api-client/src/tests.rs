@@ -41,6 +41,25 @@ async fn send(urls: &[String], timeout_ms: u64, request: &Request<'_>) -> Result
         .await
 }
 
+/// Makes tokio's clock advance in small steps, so that a stall of the process cannot use up a timeout. Needs the
+/// current-thread runtime.
+fn stop_clock_during_stalls() {
+    const STEP: Duration = Duration::from_millis(10);
+    tokio::time::pause();
+    let (ticks, mut ticked) = tokio::sync::mpsc::channel(1);
+    // A paused clock does not jump to the next timer while a blocking task runs. This one ends with the runtime.
+    tokio::task::spawn_blocking(move || {
+        while ticks.blocking_send(()).is_ok() {
+            std::thread::sleep(STEP);
+        }
+    });
+    tokio::spawn(async move {
+        while ticked.recv().await.is_some() {
+            tokio::time::advance(STEP).await;
+        }
+    });
+}
+
 fn is_unavailable(error: &ClientError) -> bool {
     matches!(error, ClientError::Unavailable { .. })
 }
@@ -52,6 +71,7 @@ fn is_unknown(error: &ClientError, request: &Request<'_>) -> bool {
 
 #[tokio::test]
 async fn fails_over_from_unreachable_endpoint() {
+    stop_clock_during_stalls();
     let server = FakeServer::start([done()]);
     for request in [read(), keyed()] {
         send(&[FakeServer::unreachable_url(), server.url()], 5000, &request)
@@ -87,6 +107,7 @@ async fn limit_for_retries_applies_to_failures_but_not_to_a_busy_server() {
 
 #[tokio::test]
 async fn fails_over_from_replica_without_leader() {
+    stop_clock_during_stalls();
     let first = FakeServer::start([no_leader()]);
     let second = FakeServer::start([done()]);
     for request in [read(), keyed()] {
@@ -97,6 +118,7 @@ async fn fails_over_from_replica_without_leader() {
 
 #[tokio::test]
 async fn retries_all_endpoints_until_the_timeout() {
+    stop_clock_during_stalls();
     let server = FakeServer::start([no_leader(), no_leader(), done()]);
     send(&[server.url(), FakeServer::unreachable_url()], 10_000, &keyed())
         .await
@@ -106,6 +128,7 @@ async fn retries_all_endpoints_until_the_timeout() {
 
 #[tokio::test]
 async fn fails_over_from_hanging_replica_within_the_timeout() {
+    stop_clock_during_stalls();
     let first = FakeServer::start([Reaction::Hang]);
     let second = FakeServer::start([done()]);
     for request in [read(), keyed()] {
@@ -121,6 +144,7 @@ async fn fails_over_from_hanging_replica_within_the_timeout() {
 
 #[tokio::test]
 async fn hanging_replica_does_not_get_its_share_of_a_long_timeout() {
+    stop_clock_during_stalls();
     let first = FakeServer::start([Reaction::Hang]);
     let second = FakeServer::start([done()]);
     let urls = [first.url(), second.url()];
@@ -148,6 +172,7 @@ async fn request_overtakes_a_replica_that_hangs_behind_a_balancer() {
 
 #[tokio::test]
 async fn unsafe_and_long_requests_are_not_overtaken() {
+    stop_clock_during_stalls();
     let post = |safety| Request::post(["cluster", "resize"], &"body", safety).unwrap();
     let long = post(RetrySafety::Idempotent).retry_for(Duration::from_secs(30));
     let check = async |request: Request<'static>| {
@@ -160,6 +185,7 @@ async fn unsafe_and_long_requests_are_not_overtaken() {
 
 #[tokio::test]
 async fn probe_passes_a_replica_that_hangs_behind_a_balancer() {
+    stop_clock_during_stalls();
     let balancer = FakeServer::start([Reaction::Hang, done()]);
     client(&[balancer.url()])
         .probe(Duration::from_secs(8))
@@ -184,6 +210,7 @@ async fn slow_request_stays_with_a_replica_that_answers_probes() {
 
 #[tokio::test]
 async fn next_request_starts_at_the_endpoint_that_responded() {
+    stop_clock_during_stalls();
     let first = FakeServer::start([Reaction::Close]);
     let second = FakeServer::start([done(), done(), Reaction::Close]);
     let client = client(&[first.url(), second.url()]);
@@ -201,6 +228,7 @@ async fn next_request_starts_at_the_endpoint_that_responded() {
 
 #[tokio::test]
 async fn request_timeout_header_contains_the_remaining_time() {
+    stop_clock_during_stalls();
     let first = FakeServer::start([no_leader()]);
     let second = FakeServer::start([done()]);
     send(&[first.url(), second.url()], 1000, &keyed()).await.unwrap();
@@ -213,6 +241,7 @@ async fn request_timeout_header_contains_the_remaining_time() {
 
 #[tokio::test]
 async fn unreachable_endpoint_is_reported_as_unavailable() {
+    stop_clock_during_stalls();
     let unreachable = FakeServer::unreachable_url();
     for request in [read(), keyed()] {
         let error = send(std::slice::from_ref(&unreachable), 500, &request)
@@ -230,6 +259,7 @@ async fn unreachable_endpoint_is_reported_as_unavailable() {
 
 #[tokio::test]
 async fn missing_leader_is_reported_as_unavailable() {
+    stop_clock_during_stalls();
     let server = FakeServer::start([no_leader()]);
     let error = send(&[server.url()], 500, &keyed()).await.unwrap_err();
     assert!(is_unavailable(&error), "{error:?}");
@@ -239,6 +269,7 @@ async fn missing_leader_is_reported_as_unavailable() {
 
 #[tokio::test]
 async fn write_without_response_has_unknown_outcome() {
+    stop_clock_during_stalls();
     for reaction in [
         Reaction::Hang,
         Reaction::Close,
@@ -263,6 +294,7 @@ async fn retry_with_the_same_key_recovers_lost_response() {
 
 #[tokio::test]
 async fn outcome_stays_unknown_if_a_later_attempt_finds_no_leader() {
+    stop_clock_during_stalls();
     let server = FakeServer::start([Reaction::Close, no_leader()]);
     let error = send(&[server.url()], 500, &keyed()).await.unwrap_err();
     assert!(is_unknown(&error, &keyed()), "{error:?}");
@@ -270,6 +302,7 @@ async fn outcome_stays_unknown_if_a_later_attempt_finds_no_leader() {
 
 #[tokio::test]
 async fn unsafe_write_is_not_retried_after_a_lost_response() {
+    stop_clock_during_stalls();
     let request = || Request::post(["cluster", "resize"], &"body", RetrySafety::Unsafe).unwrap();
     let server = FakeServer::start([Reaction::Close, done()]);
     let error = send(&[server.url(), server.url()], 5000, &request())
@@ -287,6 +320,7 @@ async fn unsafe_write_is_not_retried_after_a_lost_response() {
 
 #[tokio::test]
 async fn idempotent_write_is_retried_without_a_key() {
+    stop_clock_during_stalls();
     let request = || Request::post(["repair", "release"], &"body", RetrySafety::Idempotent).unwrap();
     let server = FakeServer::start([Reaction::Close, Reaction::reply(504, "{}"), done()]);
     send(&[server.url()], 10_000, &request()).await.unwrap();
@@ -303,6 +337,7 @@ async fn idempotent_write_is_retried_without_a_key() {
 
 #[tokio::test]
 async fn rejected_request_is_not_retried() {
+    stop_clock_during_stalls();
     for status in [400, 404, 409, 500, 307] {
         let server = FakeServer::start([Reaction::reply(status, r#"{"error":"e","details":"d"}"#)]);
         let error = send(&[server.url(), server.url()], 5000, &keyed())
@@ -319,6 +354,7 @@ async fn rejected_request_is_not_retried() {
 
 #[tokio::test]
 async fn slow_request_notifies_once_with_the_reason() {
+    stop_clock_during_stalls();
     let server = FakeServer::start([no_leader()]);
     let mut notices = Vec::new();
     let error = client(&[server.url()])
