@@ -46,7 +46,13 @@ async fn inspection_changes_nothing() {
     tokio::time::sleep(timing().flush * 10).await;
     // As after a crash: the files were not closed.
     let crashed = TempDir::new().unwrap();
-    let before = content(directory.path());
+    // A late flush can overlap a read. No crash leaves such a mixture, so two reads must agree.
+    let before = loop {
+        let files = content(directory.path());
+        if files == content(directory.path()) {
+            break files;
+        }
+    };
     write_files(crashed.path(), &before);
     engine.stop().await.unwrap();
     drop(engine);
