@@ -42,7 +42,7 @@ EXIT_CODE = re.compile(r"^(.*\S) +# exit code (\d+)$", re.MULTILINE)
 ESCAPE = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 END_OF_BLOCK = re.compile(rb"\x1e(\d+)\x1e")
 # These keep the ports below those of other tests, and below those that the kernel gives to any connection.
-OFFSETS = range(3_000, 10_000)
+OFFSETS = range(2_000, 4_000)
 TIMEOUT_SECONDS = 90
 LOG_LINES = 15
 

@@ -15,8 +15,8 @@ from typing import Any
 
 LOOPBACK = [f"{part}.listen_address=127.0.0.1" for part in ("grpc", "http", "health")]
 
-# Connections get higher ports from the kernel, and the Rust tests choose theirs from 25,000 upwards.
-PORT_BLOCKS = range(11_000, 25_000, 2_000)
+# The examples of the manual use lower ports. The Rust tests and the kernel choose higher ones.
+PORT_BLOCKS = range(13_800, 25_000, 1_600)
 # A replica from `cluster init` also uses some of the ports that follow its first one.
 PORT_DISTANCE = 16
 
