@@ -9,7 +9,7 @@ coordinator-recovery
 {{- end -}}
 {{- end -}}
 
-{{/* Renders a new key, as `coordinator key create` does. docs/reference/encryption.md specifies its id. */}}
+{{/* Renders a new key, as `coordinator key create` does. docs/development/clients.md specifies its id. */}}
 {{- define "zephyrfs.newKey" -}}
 {{- $secret := randBytes 32 | sha256sum -}}
 {{- $mac := include "zephyrfs.hmac" (dict "key" $secret "message" "zephyrfs enc1 id\x01") -}}
