@@ -58,7 +58,7 @@ monitoring:
   labels: {}
   # Namespace of Prometheus, from which it may reach the storage nodes. Default: monitoring.
   namespace: null
-  # With TLS: Secret with a certificate of the role `viewer`. Default: coordinator-monitoring-tls.
+  # With TLS: Secret with a certificate of the role `monitor`. Default: coordinator-monitoring-tls.
   secretName: null
 
 # Storage nodes in the same namespace.

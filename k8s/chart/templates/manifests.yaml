@@ -187,7 +187,7 @@ scripts/check-manifests compares the result with that of kustomize.
 {{- $_ := merge (index $object.spec.endpoints 0) (dict "scheme" "https" "tlsConfig" $tls) -}}
 {{- end -}}
 {{- end -}}
-{{- $identities = append $identities (dict "name" "coordinator-monitoring" "role" "viewer" "secret" $monitoringSecret) -}}
+{{- $identities = append $identities (dict "name" "coordinator-monitoring" "role" "monitor" "secret" $monitoringSecret) -}}
 {{- $metadata := dict "name" "coordinator-dashboard" "labels" (dict "grafana_dashboard" "1") -}}
 {{- $data := dict "dashboard.json" ($files.Get (printf "%s/monitoring/dashboard.json" $overlay)) -}}
 {{- $objects = append $objects (dict "apiVersion" "v1" "kind" "ConfigMap" "metadata" $metadata "data" $data) -}}

@@ -81,7 +81,7 @@ CHANGED_SECRETS = {
     "tls": {"enabled": True, "certManager": True, "secretName": "other-tls"},
     "gateway": {"enabled": True, "keySecretName": "other-key", "tlsSecretName": "other-https"},
     "serviceAccount": {"name": "other-account"},
-    "monitoring": {"enabled": True, "secretName": "other-viewer"},
+    "monitoring": {"enabled": True, "secretName": "other-monitor"},
     "storageNodes": {"enabled": True, "secretName": "other-nodes"},
 }
 INVITED = {

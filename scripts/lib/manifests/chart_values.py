@@ -132,8 +132,8 @@ def metrics_are_scraped(objects: Objects, served: list[dict[str, Any]], certific
         tls = endpoint.get("tlsConfig", {})
         if endpoint.get("scheme") != "https" or endpoint["port"] not in objects.tls_ports():
             yield f"the metrics of {name} are not scraped with TLS"
-        if not has_role(certificates.get(tls.get("keySecret", {}).get("name"), {}), "viewer"):
-            yield f"ServiceMonitor {name} has no certificate of a viewer"
+        if not has_role(certificates.get(tls.get("keySecret", {}).get("name"), {}), "monitor"):
+            yield f"ServiceMonitor {name} has no certificate of a monitor"
         if any(tls.get("serverName") not in certificate.get("dnsNames", []) for certificate in served):
             yield f"ServiceMonitor {name} expects a name that a pod's certificate lacks"
     sources = [source for rule in objects.ingress() for source in rule.get("from", [])]

@@ -295,7 +295,7 @@ VIOLATIONS = [
     (CHART_PATCHES, "$key (int64 $value)", "$key $value", "`max_file_size: 1152921504606846976` of the default"),
     (CHART_PATCHES, '"labels" $.labels', '"labels" $.extraLabels', "volumeClaimTemplates has changed"),
     (CHART, '"health.tls=true"', '"log.level=info"', "the metrics of coordinator are not scraped with TLS"),
-    (CHART, '"role" "viewer"', '"role" "client"', "has no certificate of a viewer"),
+    (CHART, '"role" "monitor"', '"role" "viewer"', "has no certificate of a monitor"),
     (CHART, '"storage-monitoring/servicemonitor" ', "", "no ServiceMonitor selects store"),
     (CHART, ' "storage-monitoring/networkpolicy"', "", "Prometheus cannot reach store"),
     (CHART, '$hosts := list "store" ', "$hosts := list ", "ServiceMonitor store expects a name"),
