@@ -8,11 +8,14 @@ import os
 import subprocess
 import time
 import uuid
+from types import SimpleNamespace
 
 import pytest
+import requests
 from initialized import initialized
 from support import BINARIES
 
+from lib.deployment import deployed
 from lib.launcher import Process, wait_for
 
 
@@ -106,6 +109,31 @@ def test_wrong_link_leaves_the_login_as_it_is(laptop):
     assert "no longer valid" in laptop.refusal('coordinator login "${LINK%%&*}0&${LINK#*&}"')
     assert "put it in quotes" in laptop.refusal('coordinator login "${LINK%%&*}"')
     laptop.run("coordinator file list")
+
+
+def test_login_outlasts_the_replica_that_its_link_names(tmp_path):
+    with deployed(BINARIES, replicas=3, is_secure=True) as network:
+        first = network.endpoint.split(",")[0]
+
+        def lists_all_replicas():
+            return (
+                len(requests.get(f"{first}/directory", verify=network.ca, timeout=30).json().get("replicas", [])) == 3
+            )
+
+        wait_for(lists_all_replicas, "the directory")
+        link = network.run("coordinator", "user", "add", "anna", f"--endpoint={first}", *network.operator).strip()
+        laptop = Machine(tmp_path / "laptop", SimpleNamespace(link=link))
+
+        # This one signed in before the other replicas were added.
+        desktop = Machine(tmp_path / "desktop", SimpleNamespace(link=link))
+        [learned] = desktop.home.glob(".config/zephyrfs/*/replicas.json")
+        learned.write_text("{}")
+        os.utime(learned, (0, 0))
+        desktop.run("coordinator file put Pictures")
+
+        network.replicas["replica-0"].kill()
+        for machine in (laptop, desktop):
+            machine.run("coordinator file get Pictures --to back; diff -r back Pictures")
 
 
 def test_saved_credential_does_not_go_to_a_named_endpoint(laptop, cluster):

@@ -78,7 +78,7 @@ impl ClientArgs {
             endpoint: endpoint.map_err(|error| CliError::Local(error.to_string()))?,
             credentials: self.credentials.clone(),
             folder: None,
-            is_saved: false,
+            login: None,
         })
     }
 
@@ -96,8 +96,8 @@ pub(crate) struct Target {
     pub(crate) credentials: CredentialArgs,
     /// The folder of the user who has signed in, with its final slash.
     pub(crate) folder: Option<String>,
-    /// It is a saved login, so its CA file is ours to update.
-    pub(crate) is_saved: bool,
+    /// The saved login that this comes from. Its files are ours to update.
+    pub(crate) login: Option<SavedLogin>,
 }
 
 impl Target {

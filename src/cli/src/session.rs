@@ -12,7 +12,6 @@ use zephyrfs_tls::Validity;
 use crate::arguments::{ClientArgs, Target, USER_AGENT};
 use crate::display::{escaped, utc};
 use crate::exit::CliError;
-use crate::login::trust;
 use crate::output::{Output, Streams};
 
 /// Maximum time to wait for a response.
@@ -67,25 +66,16 @@ impl<'w> Session<'w> {
         Ok(())
     }
 
-    /// Runs a command. Meanwhile, a saved login learns of new and of retired CAs.
-    pub(crate) async fn following_ca<T>(&mut self, command: impl AsyncFnOnce(&mut Self) -> T) -> T {
-        let Some(file) = self
-            .args
-            .credentials
-            .ca_file
-            .clone()
-            .filter(|_| self.args.is_saved)
-        else {
+    /// Runs a command. Meanwhile, a saved login learns of changes to the cluster's CAs and replicas.
+    pub(crate) async fn following_cluster<T>(&mut self, command: impl AsyncFnOnce(&mut Self) -> T) -> T {
+        let Some(login) = self.args.login.clone() else {
             return command(self).await;
         };
-        let endpoints = self.args.endpoint.clone();
-        let (result, followed) = tokio::join!(command(self), trust::follow(&endpoints, &file));
+        let (result, followed) = tokio::join!(command(self), Box::pin(login.follow_cluster()));
         match followed {
             // The command reports an outage itself, and the next one asks again.
             Ok(()) | Err(CliError::Unavailable { .. }) => {}
-            Err(error) => self
-                .output
-                .note(&format!("cannot update the CAs of your login: {error}")),
+            Err(error) => self.output.note(&format!("cannot update your login: {error}")),
         }
         result
     }

@@ -145,7 +145,7 @@ impl FileAction {
     pub(crate) async fn run(mut self, session: &mut Session<'_>) -> Result<(), CliError> {
         self.complete_paths(&session.args);
         session
-            .following_ca(async |session| Box::pin(self.execute(session)).await)
+            .following_cluster(async |session| Box::pin(self.execute(session)).await)
             .await
     }
 

@@ -2,8 +2,9 @@
 //! credentials.
 
 mod link;
+mod replicas;
 mod saved;
-pub(crate) mod trust;
+mod trust;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub use saved::{Credential, Login};
 pub(crate) use saved::{SavedLogin, config_directory, required_config_directory};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const PROTOCOL: &str = "http/1.1";
 
 /// Sign in with a link, so that later commands need no endpoint and no credentials
 ///
@@ -55,6 +57,11 @@ impl LoginCommand {
             }
         })?;
         login.save()?;
+        if let Some(saved) = SavedLogin::of_user()?
+            && let Err(error) = saved.learn_replicas().await
+        {
+            output.note(&format!("cannot save the other replicas of the cluster: {error}"));
+        }
         if let Some(api) = earlier {
             revoke_or_warn(&api, output).await;
         }

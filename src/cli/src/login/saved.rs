@@ -13,6 +13,7 @@ use zephyrfs_client::{CredentialArgs, Endpoints, IdempotencyKey};
 use zephyrfs_runtime::text;
 use zephyrfs_tls::write_whole;
 
+use super::{replicas, trust};
 use crate::arguments::Target;
 use crate::cert::cannot_write;
 use crate::exit::CliError;
@@ -24,6 +25,7 @@ const CA: &str = "ca.crt";
 const TOKEN: &str = "token";
 const CERTIFICATE: &str = "client.crt";
 const KEY: &str = "client.key";
+const REPLICAS: &str = "replicas.json";
 
 /// A cluster, and the credential with which this machine calls it.
 pub struct Login {
@@ -164,27 +166,54 @@ impl SavedLogin {
         }))
     }
 
+    /// Returns the path of a file in the subfolder with the credentials.
+    fn file(&self, name: &str) -> PathBuf {
+        self.directory.join(&self.record.credentials).join(name)
+    }
+
+    fn ca_file(&self) -> Option<PathBuf> {
+        self.record.has_ca.then(|| self.file(CA))
+    }
+
+    fn given_endpoints(&self) -> Result<Endpoints, CliError> {
+        let parsed = self.record.endpoints.join(",").parse::<Endpoints>();
+        parsed.map_err(|error| unusable(&self.directory, &error))
+    }
+
+    fn endpoints(&self) -> Result<Endpoints, CliError> {
+        replicas::with_learned(&self.given_endpoints()?, &self.file(REPLICAS))
+            .map_err(|error| unusable(&self.directory, &error))
+    }
+
     pub(crate) fn target(&self) -> Result<Target, CliError> {
-        let Record {
-            endpoints,
-            credentials,
-            has_ca,
-            has_token,
-            folder,
-        } = &self.record;
-        let file = |name: &str| self.directory.join(credentials).join(name);
-        let endpoint = endpoints.join(",").parse::<Endpoints>();
+        let has_token = self.record.has_token;
         Ok(Target {
-            endpoint: endpoint.map_err(|error| unusable(&self.directory, &error))?,
+            endpoint: self.endpoints()?,
             credentials: CredentialArgs {
-                ca_file: has_ca.then(|| file(CA)),
-                cert_file: (!has_token).then(|| file(CERTIFICATE)),
-                key_file: (!has_token).then(|| file(KEY)),
-                token_file: has_token.then(|| file(TOKEN)),
+                ca_file: self.ca_file(),
+                cert_file: (!has_token).then(|| self.file(CERTIFICATE)),
+                key_file: (!has_token).then(|| self.file(KEY)),
+                token_file: has_token.then(|| self.file(TOKEN)),
             },
-            folder: folder.clone(),
-            is_saved: true,
+            folder: self.record.folder.clone(),
+            login: Some(self.clone()),
         })
+    }
+
+    /// Learns of new and of retired CAs, and of the current replicas.
+    ///
+    /// # Errors
+    /// `Unavailable` if no replica answers; `Local` if a file cannot be used.
+    pub(crate) async fn follow_cluster(&self) -> Result<(), CliError> {
+        if let Some(file) = self.ca_file() {
+            trust::follow(&self.endpoints()?, &file).await?;
+        }
+        self.learn_replicas().await
+    }
+
+    pub(super) async fn learn_replicas(&self) -> Result<(), CliError> {
+        let given = self.given_endpoints()?;
+        replicas::learn(&given, self.ca_file().as_deref(), &self.file(REPLICAS)).await
     }
 
     pub(crate) const fn has_certificate(&self) -> bool {
@@ -192,8 +221,7 @@ impl SavedLogin {
     }
 
     pub(crate) fn token(&self) -> Result<String, CliError> {
-        let path = self.directory.join(&self.record.credentials).join(TOKEN);
-        text::read_file(&path).map_err(|error| unusable(&self.directory, &error))
+        text::read_file(&self.file(TOKEN)).map_err(|error| unusable(&self.directory, &error))
     }
 
     pub(crate) fn delete(&self) -> Result<(), CliError> {

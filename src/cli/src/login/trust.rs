@@ -9,12 +9,11 @@ use zephyrfs_client::{ClientFiles, Endpoints};
 use zephyrfs_tls::succession::{Offer, Trust, key_id};
 use zephyrfs_tls::{ClientConfig, alpn, read_certificates, to_pem, unverified, write_whole};
 
+use super::PROTOCOL;
 use crate::arguments::USER_AGENT;
 use crate::cert::cannot_write;
 use crate::display;
 use crate::exit::CliError;
-
-const PROTOCOL: &str = "http/1.1";
 
 /// A new cluster needs a few seconds until its directory lists its CA.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -46,7 +45,7 @@ pub(super) async fn find(endpoints: &Endpoints, wanted: &str) -> Result<String, 
 ///
 /// # Errors
 /// `Unavailable` if no replica answers; `Local` if the file cannot be used.
-pub(crate) async fn follow(endpoints: &Endpoints, file: &Path) -> Result<(), CliError> {
+pub(super) async fn follow(endpoints: &Endpoints, file: &Path) -> Result<(), CliError> {
     let files = ClientFiles {
         ca: Some(file.to_owned()),
         identity: None,

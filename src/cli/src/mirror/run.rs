@@ -69,7 +69,7 @@ async fn recorded(mirror: &Mirror, args: PutArgs, session: &mut Session<'_>) -> 
     let began = Timestamp::now().as_second();
     watch::announce(&mirror.settings, false, session).await;
     let result = session
-        .following_ca(async |session| Box::pin(transfer::put(args, session)).await)
+        .following_cluster(async |session| Box::pin(transfer::put(args, session)).await)
         .await;
     let mut history = mirror.history();
     history.error = result.as_ref().err().map(ToString::to_string);
