@@ -275,7 +275,7 @@ def test_very_first_link_signs_a_laptop_in_and_the_operator_stays_signed_in(hub)
     assert "earlier links still work" in hub.attempt("user", "link", "ana").stderr
     assert "with a unit" in hub.refusal("user", "add", "ben", "--quota=200")
     assert "another account" in hub.refusal("login", link)
-    hub.run("user", "list")
+    assert hub.run("token", "sign-in").startswith(f"{hub.url}/status/#token=")
 
     hub.environment["HOME"] = str(hub.root / "laptop")
     assert "use sudo" in hub.refusal("node", "invite", "ben")

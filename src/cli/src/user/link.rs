@@ -15,6 +15,11 @@ fn have_same_origin(one: &str, other: &str) -> bool {
     origin(one).is_some() && origin(one) == origin(other)
 }
 
+fn have_same_port(one: &str, other: &str) -> bool {
+    let port = |text| Url::parse(text).ok()?.port_or_known_default();
+    port(one).is_some() && port(one) == port(other)
+}
+
 fn is_loopback(url: &str) -> bool {
     let is_local = |host: &str| {
         let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
@@ -25,7 +30,9 @@ fn is_loopback(url: &str) -> bool {
 
 /// Returns the address of the status page. Where one origin serves both pages, the file manager has its root.
 pub(crate) fn status_page(caller: &CallerRecord, endpoint: &str) -> String {
-    if have_same_origin(&caller.file_manager_url, endpoint) {
+    // The operator of a hub calls its port through loopback.
+    let is_on_hub = is_loopback(endpoint) && have_same_port(&caller.file_manager_url, endpoint);
+    if is_on_hub || have_same_origin(&caller.file_manager_url, endpoint) {
         return format!("{}/status", caller.file_manager_url.trim_end_matches('/'));
     }
     endpoint.to_owned()
@@ -97,10 +104,10 @@ mod tests {
     #[test]
     fn status_page_is_below_the_file_manager_if_they_share_an_origin() {
         let hub = caller("https://hub.example");
-        assert_eq!(
-            status_page(&hub, "https://hub.example:443"),
-            "https://hub.example/status"
-        );
+        for endpoint in ["https://hub.example:443", "https://localhost:443"] {
+            assert_eq!(status_page(&hub, endpoint), "https://hub.example/status");
+        }
+        assert_eq!(status_page(&hub, "https://[::1]:8090"), "https://[::1]:8090");
         assert_eq!(status_page(&hub, "https://a:8090"), "https://a:8090");
         assert_eq!(status_page(&caller(""), "https://a:8090"), "https://a:8090");
     }

@@ -188,7 +188,7 @@ fn addresses(directory: &HubDirectory, settings: &Settings, origin: Origin) -> S
         ("File manager and S3", url.clone()),
         (
             "Status page",
-            format!("{url}{STATUS_PAGE}; `coordinator token sign-in` prints your link"),
+            format!("{url}{STATUS_PAGE}; the operator's `coordinator token sign-in` prints a link to it"),
         ),
         ("Certificate", certificate),
     ])
