@@ -129,7 +129,8 @@ def test_login_outlasts_the_replica_that_its_link_names(tmp_path):
         [learned] = desktop.home.glob(".config/zephyrfs/*/replicas.json")
         learned.write_text("{}")
         os.utime(learned, (0, 0))
-        desktop.run("coordinator file put Pictures")
+        job = desktop.schedule()
+        assert desktop.schedule() == job
 
         network.replicas["replica-0"].kill()
         for machine in (laptop, desktop):

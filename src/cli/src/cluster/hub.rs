@@ -7,7 +7,6 @@ use zephyrfs_client::Endpoints;
 use super::folder::{ClusterFolder, LAYOUT, OPERATOR, RECOVERY_KEY, local};
 use super::kit::Kit;
 use super::layout::{Host, Layout};
-use crate::arguments::Target;
 use crate::exit::CliError;
 use crate::login::{Credential, Login, SavedLogin};
 use crate::output::Output;
@@ -25,8 +24,8 @@ fn local_url(hub: &Host) -> String {
 /// Returns true if this is the login of an operator for the port of a hub on this machine.
 fn is_login_for(login: &SavedLogin, hub: &Host) -> bool {
     let endpoints = local_url(hub).parse::<Endpoints>();
-    let is_same = |target: Target| endpoints.is_ok_and(|endpoints| endpoints == target.endpoint);
-    login.has_certificate() && login.target().is_ok_and(is_same)
+    let is_same = |given: Endpoints| endpoints.is_ok_and(|endpoints| endpoints == given);
+    login.has_certificate() && login.given_endpoints().is_ok_and(is_same)
 }
 
 impl ClusterFolder {

@@ -175,7 +175,8 @@ impl SavedLogin {
         self.record.has_ca.then(|| self.file(CA))
     }
 
-    fn given_endpoints(&self) -> Result<Endpoints, CliError> {
+    /// Returns the endpoints of the sign-in, without the replicas that were learned since.
+    pub(crate) fn given_endpoints(&self) -> Result<Endpoints, CliError> {
         let parsed = self.record.endpoints.join(",").parse::<Endpoints>();
         parsed.map_err(|error| unusable(&self.directory, &error))
     }

@@ -1,5 +1,6 @@
 //! `coordinator file put --every`: gives a mirror its credential and its timer, and runs it for the first time.
 
+use zephyrfs_client::Endpoints;
 use zephyrfs_proto::rest::{CreateCredentialRequest, CredentialKind, CredentialRecord};
 use zephyrfs_runtime::text;
 use zephyrfs_tls::token_id;
@@ -72,7 +73,7 @@ fn find_earlier(settings: &Settings, session: &Session<'_>) -> Result<Option<Mir
             continue;
         }
         let target = mirror.login().and_then(|login| login.target());
-        if target.is_ok_and(|target| target.endpoint != session.args.endpoint) {
+        if target.is_ok_and(|target| !have_a_common_replica(&target.endpoint, &session.args.endpoint)) {
             continue;
         }
         if !mirror.has_path(&settings.path) {
@@ -82,6 +83,11 @@ fn find_earlier(settings: &Settings, session: &Session<'_>) -> Result<Option<Mir
         return Ok(Some(mirror));
     }
     Ok(None)
+}
+
+/// Logins for one cluster may know different replicas, because each learns them by itself.
+fn have_a_common_replica(one: &Endpoints, other: &Endpoints) -> bool {
+    one.urls().any(|url| other.urls().any(|known| known == url))
 }
 
 /// Saves a login for only the mirror's folder, unless the mirror has a valid one.
