@@ -160,23 +160,32 @@ async fn subvolumes_of_one_btrfs_count_their_space_once() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test root"]
 async fn node_on_mergerfs_offers_space_only_while_it_can_write() {
+    check_offer_on_mergerfs(2, "0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test root"]
+async fn node_on_mergerfs_offers_no_space_if_a_chunk_fits_but_no_further_file() {
+    check_offer_on_mergerfs(8, "6M").await;
+}
+
+/// Stores a file of 3 MiB in a pool whose branch with the node's folder is too small at first.
+async fn check_offer_on_mergerfs(branch_mebibytes: u32, min_free_space: &str) {
     let mut network = StorageNetwork::start(0).await;
     let branches = ["small", "large"].map(|name| network.path(name));
     for branch in &branches {
         fs::create_dir(branch).unwrap();
     }
-    let small = SmallDisk::mount(&branches[0], 2);
+    let small = SmallDisk::mount(&branches[0], branch_mebibytes);
     let large = SmallDisk::mount(&branches[1], 64);
     // The policy keeps a folder on the branch that has it.
     fs::create_dir(small.path().join("data")).unwrap();
     let pool = Mounted::at(&network.path("pool"), None);
     let both = format!("{}:{}", small.path().display(), large.path().display());
-    run(
-        "mergerfs",
-        &["-o", "minfreespace=0,category.create=epmfs", &both, &pool.point],
-    );
+    let options = format!("minfreespace={min_free_space},category.create=epmfs");
+    run("mergerfs", &["-o", &options, &both, &pool.point]);
     let data = format!("--data={}/data", pool.point);
-    let store = TestStore::start_with_disks(&network.urls(), 0, &[&data]).await;
+    let store = TestStore::start_with_disks(&network.urls(), 0, &[&data, "--log-level=debug"]).await;
     network.stores.push(store);
     network.until_available(|mebibytes| mebibytes > 50).await;
 
@@ -185,8 +194,12 @@ async fn node_on_mergerfs_offers_space_only_while_it_can_write() {
     let put = ["file", "put", &path, "--id", "f", "--durability", "1"];
     assert_eq!(network.run(&put).await.code, Some(2));
     network.until_available(|mebibytes| mebibytes == 0).await;
-    let has_recovered = |line: &String| line.contains("accepts writes again");
-    assert!(!network.stores[0].log().iter().any(has_recovered));
+    let has_logged = |text: &str| network.stores[0].log().iter().any(|line| line.contains(text));
+    until("the node has tested its disk", async || {
+        assert!(!has_logged("accepts writes again"));
+        has_logged("still refuses writes").then_some(())
+    })
+    .await;
 
     small.resize(16);
     until("the file is stored", async || {

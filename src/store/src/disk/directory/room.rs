@@ -64,6 +64,8 @@ impl Directory {
             rand::fill(&mut part[..]);
             file.write(&part)?;
         }
-        file.sync()
+        file.sync()?;
+        // A new chunk also needs a mark, and mergerfs creates no file on a branch that the chunk has nearly filled.
+        self.volume.begin().map(drop)
     }
 }
