@@ -132,8 +132,13 @@ def test_login_outlasts_the_replica_that_its_link_names(tmp_path):
         job = desktop.schedule()
         assert desktop.schedule() == job
 
+        damaged = Machine(tmp_path / "damaged", SimpleNamespace(link=link))
+        [learned] = damaged.home.glob(".config/zephyrfs/*/replicas.json")
+        learned.write_text("")
+        damaged.run("coordinator file list")
+
         network.replicas["replica-0"].kill()
-        for machine in (laptop, desktop):
+        for machine in (laptop, desktop, damaged):
             machine.run("coordinator file get Pictures --to back; diff -r back Pictures")
 
 

@@ -33,7 +33,7 @@ impl Prober for RestProber {
 /// Returns the endpoints of a login, followed by the other replicas in `file`.
 pub(super) fn with_learned(given: &Endpoints, file: &Path) -> Result<Endpoints, CliError> {
     let mut urls: Vec<String> = given.urls().collect();
-    for learned in read(file)?.urls {
+    for learned in read(file).unwrap_or_default().urls {
         // Parsing removes a default port, so a hub does not count twice.
         for url in learned.parse::<Endpoints>().map_err(CliError::local)?.urls() {
             if !urls.contains(&url) {
@@ -50,7 +50,8 @@ pub(super) async fn learn(given: &Endpoints, ca_file: Option<&Path>, file: &Path
     let Some(first) = urls.iter().find(|url| url.starts_with("https:")).cloned() else {
         return Ok(());
     };
-    if is_recent(file) {
+    let earlier = read(file);
+    if earlier.is_some() && is_recent(file) {
         return Ok(());
     }
     let files = ClientFiles {
@@ -58,7 +59,7 @@ pub(super) async fn learn(given: &Endpoints, ca_file: Option<&Path>, file: &Path
         identity: None,
     };
     let prober = RestProber(files.config(PROTOCOL).map_err(CliError::local)?);
-    let mut book = AddressBook::new(urls, Vec::new(), read(file)?);
+    let mut book = AddressBook::new(urls, Vec::new(), earlier.unwrap_or_default());
     let survey = book.survey(&prober, &first).await;
     if survey.is_none_or(|survey| survey.directory.replicas.is_empty()) {
         return Ok(());
@@ -72,10 +73,7 @@ fn is_recent(file: &Path) -> bool {
     written.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < SURVEY_INTERVAL))
 }
 
-fn read(file: &Path) -> Result<Learned, CliError> {
-    if !file.exists() {
-        return Ok(Learned::default());
-    }
-    let content = text::read_file(file).map_err(CliError::local)?;
-    serde_json::from_str(&content).map_err(CliError::local)
+/// Returns `None` if the file is missing or damaged. The login works without it, and the next survey replaces it.
+fn read(file: &Path) -> Option<Learned> {
+    serde_json::from_str(&text::read_file(file).ok()?).ok()
 }
