@@ -214,6 +214,7 @@ def test_closed_ports_of_a_relay_beside_the_replica_are_noticed_without_any_file
     assert not any("Service/CheckAddress" in process.log() for process in cluster.host.processes)
 
 
+@pytest.mark.needs_cpu
 def test_upload_outlasts_a_restart_of_the_only_relay(internet, cluster):
     relay = Gateway(cluster, cluster.host, "relay")
     nodes = relayed_volunteers(cluster, "ben", "cat")

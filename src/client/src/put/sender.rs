@@ -103,13 +103,6 @@ impl FailedNodes {
         avoid
     }
 
-    fn may_any_return(&self, suspects: &Suspects) -> bool {
-        let failures = self.by_id.lock();
-        failures
-            .iter()
-            .any(|(id, failure)| failure.may_have_moved && suspects.may_return(id))
-    }
-
     /// Returns their reasons, and those of the nodes that were not tried because they hang.
     pub(crate) fn into_reasons(self, suspects: &Suspects) -> Vec<String> {
         let mut failures = self.by_id.into_inner();
@@ -256,7 +249,7 @@ impl<'r> Round<'r> {
         } else if has_tried_all && are_enough {
             backoff.wait(&self.writer.transfer.files, &busy).await?;
             may_improve = MayImprove::AfterBackoff;
-        } else if self.failed_nodes.may_any_return(&self.writer.transfer.suspects) {
+        } else if self.writer.transfer.suspects.may_any_return() {
             may_improve = MayImprove::AfterReturn;
         }
         Ok(RoundResult::Short {
@@ -524,10 +517,11 @@ impl<'r> Round<'r> {
                     copies.awaits_deletion = true;
                     self.exclude(node, NodeFailure::new(error.to_string()));
                 } else {
-                    let mut failure = suspects.blame_for(node, &error);
                     let is_cut_off = error.status().is_none() && !error.is_stall();
-                    failure.may_have_moved = is_cut_off && client.has_several_addresses();
-                    self.exclude(node, failure);
+                    if is_cut_off && client.has_several_addresses() {
+                        suspects.expect_return(node);
+                    }
+                    self.exclude(node, suspects.blame_for(node, &error));
                 }
             }
         }

@@ -23,6 +23,8 @@ pub(crate) struct Suspects {
     nodes: Mutex<BTreeMap<String, Experience>>,
     /// The experience of all calls of a proxy. It only changes which nodes are tried first.
     common: Option<Arc<Self>>,
+    /// The end of the wait for nodes that have been cut off.
+    return_deadline: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug)]
@@ -39,8 +41,6 @@ pub(crate) struct NodeFailure {
     pub(crate) reason: String,
     /// It cost a whole timeout, so the node is not even a last resort.
     pub(crate) has_hung: bool,
-    /// The connection has failed, and the node's addresses may change at any time.
-    pub(crate) may_have_moved: bool,
     /// `None` unless the node has asked to try again.
     pub(crate) busy: Option<Busy>,
 }
@@ -58,7 +58,6 @@ impl NodeFailure {
         Self {
             reason,
             has_hung: false,
-            may_have_moved: false,
             busy: None,
         }
     }
@@ -130,10 +129,18 @@ impl Suspects {
         );
     }
 
-    /// Returns true if a node has worked so recently in this call that it is worth waiting for.
-    pub(crate) fn may_return(&self, node: &str) -> bool {
+    /// Notes that the connection to a node has failed, and that its addresses may change at any time.
+    pub(crate) fn expect_return(&self, node: &str) {
         let succeeded_at = self.nodes.lock().get(node).and_then(|known| known.succeeded_at);
-        succeeded_at.is_some_and(|at| at.elapsed() < RETURN_TIME)
+        let mut until = self.return_deadline.lock();
+        *until = (*until).max(succeeded_at.map(|at| at + RETURN_TIME));
+    }
+
+    /// Returns true if such a node has worked so recently in this call that it is worth waiting for. That holds for all files,
+    /// because the coordinator leaves the node out of their plans while it is unreachable.
+    pub(crate) fn may_any_return(&self) -> bool {
+        let deadline = *self.return_deadline.lock();
+        deadline.is_some_and(|deadline| Instant::now() < deadline)
     }
 
     /// Returns the last failure of a node, unless it is old or the node has succeeded since.
@@ -164,5 +171,27 @@ impl Experience {
         } else {
             None
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{RETURN_TIME, Suspects};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_node_that_has_worked_recently_is_awaited() {
+        let suspects = Suspects::default();
+        suspects.expect_return("never reached");
+        assert!(!suspects.may_any_return());
+
+        suspects.clear("relayed");
+        suspects.expect_return("relayed");
+        suspects.blame("relayed", "connection refused".to_owned());
+        suspects.expect_return("never reached");
+        assert!(suspects.may_any_return());
+
+        tokio::time::advance(RETURN_TIME).await;
+        suspects.expect_return("relayed");
+        assert!(!suspects.may_any_return());
     }
 }
