@@ -4,6 +4,7 @@ mod attributes;
 mod checks;
 mod deferred;
 mod folder_rename;
+mod heirs;
 mod keys;
 mod origin;
 mod steps;
@@ -324,6 +325,7 @@ impl ComposeFile {
         if let Some(rename) = &self.begins_rename {
             rename.record(id, &mut draft, context.now);
         }
+        self.check_heirs(view, &draft.view)?;
         let effects = draft.finish(Response::FilePromoted { outcome, version })?;
         // Last, because clients answer this refusal with a transfer, which every other one makes pointless.
         self.check_keys(&rows, view)?;

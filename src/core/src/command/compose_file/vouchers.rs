@@ -270,6 +270,30 @@ mod tests {
     }
 
     #[test]
+    fn deferred_commit_never_releases_a_chunk_that_a_third_file_has() {
+        let mut world = world();
+        world.apply(NewFile::new("f", ["c"]).on(["n1"])).unwrap();
+        let mut third = begin();
+        third.registration.file = FileId::from("g").staged(Stage::Upload, "1");
+        world.apply(Command::BeginUpload(third)).unwrap();
+
+        // It ends both the home of the chunk and its first sharer.
+        let mut empty = begin();
+        empty.registration.chunks.clear();
+        empty.registration.size = ByteSize::ZERO;
+        let refused = world.apply(Command::ComposeFile(ComposeFile {
+            removes_sources: true,
+            deferred: Some(Box::new(empty)),
+            ..ComposeFile::new(vec![Source::new(upload())], "f".into(), Millis::new(0))
+        }));
+        assert!(
+            matches!(refused, Err(Rejection::CannotCompose { .. })),
+            "{refused:?}"
+        );
+        assert!(world.chunk("c").unwrap().is_referenced());
+    }
+
+    #[test]
     fn refused_commit_records_no_deferred_begin() {
         let mut world = without_upload();
         let refused = commit_deferred(&mut world, &["n1", "n3"]);
