@@ -185,6 +185,7 @@ pub struct UpdateChunkLocationsRequest {
     pub operation: String,
     /// Hash of the stored content. With it, a late report cannot be mistaken for one about newer content of the chunk id.
     #[serde(default)]
+    #[schema(value_type = Option<Hash>)]
     pub hash: Option<String>,
 }
 

@@ -112,6 +112,13 @@ impl FromRequestParts<RestState> for WriteContext {
                 "Idempotency-Key: must not be empty; leave it out instead",
             ));
         }
+        // A request that has nothing to change never gets as far as using its key.
+        let max_length = state.service.limits().max_id_length;
+        if key.is_some_and(|key| key.len() > max_length || key.contains('\t')) {
+            return Err(ApiError::invalid(format!(
+                "Idempotency-Key: must be at most {max_length} printable ASCII characters"
+            )));
+        }
         Ok(Self(RequestContext {
             idempotency_key: key.map(str::to_owned),
             freshness: Freshness::default(),

@@ -12,7 +12,7 @@ use zephyrfs_tls::ChunkOperation;
 use super::transfers::{describe_nodes, issue, places_to_read, without_nodes};
 use crate::convert::Convert;
 use crate::rest::api_error::ApiError;
-use crate::rest::dto::{ErrorBody, FileId};
+use crate::rest::dto::{ErrorBody, FileId, Id};
 use crate::rest::request::{FromQuery, PathId, Query, QueryPairs, Rights, WriteContext};
 use crate::rest::response::{ApiResult, JsonResponse, respond, respond_or_reject};
 use crate::rest::state::RestState;
@@ -27,7 +27,7 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
 #[into_params(parameter_in = Query)]
 struct PublicFileParams {
     /// Describe only this chunk of the file, and return the nodes and the tickets for it.
-    #[param(min_length = 1, nullable = false)]
+    #[param(value_type = Option<Id>)]
     chunk_id: Option<String>,
 }
 
