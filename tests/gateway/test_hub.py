@@ -216,6 +216,18 @@ def test_kit_brings_back_a_hub_whose_cas_were_replaced(hub):
         lambda: hub.attempt("cluster", "retire-ca", f"--dir={hub.directory}").returncode == 0, "the nodes", pause=1
     )
 
+    def backups_received():
+        return [node.log().count("Stored an encrypted backup") for node in nodes]
+
+    # A node keeps two backups, and one for the old kit may still be on its way.
+    earlier = backups_received()
+
+    def have_only_backups_for_the_new_kit():
+        hub.new_token("change")
+        return all(now >= before + 3 for now, before in zip(backups_received(), earlier, strict=True))
+
+    wait_for(have_only_backups_for_the_new_kit, "new backups on all nodes", pause=1)
+
     token = hub.new_token("ana")
     old_key = hub.s3(token)._request_signer._credentials
     hub.run("file", "put", "-", "--id=ana/a.txt", input="hello")
