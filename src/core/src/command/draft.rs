@@ -284,7 +284,12 @@ impl<'v> Draft<'v> {
         } = &mut self.view;
         let (old, mut new) = (self.before.files.get(id), files.get_mut(id));
         if let Some(new) = &mut new {
-            new.policies = policies.applied_to(id);
+            let current = policies.applied_to(id);
+            // Only loaded chunks can take other needs. The job that applies policies changes the rest.
+            let is_unloaded = |chunk: &FileChunk| !chunks.contains_key(&chunk.id);
+            let postponed =
+                old.filter(|old| !old.policies.stores_like(&current) && new.chunks.iter().any(is_unloaded));
+            new.policies = postponed.map_or(current, |old| old.policies.clone());
         }
         for (row, sign) in [(old, -1), (new.as_deref(), 1)] {
             let Some(row) = row else { continue };
