@@ -9,6 +9,16 @@ use crate::row::ChunkRow;
 use crate::view::View;
 
 impl ComposeFile {
+    /// Refuses a deferred begin that has replaced a recorded upload, and so removed the only loaded sharer of a chunk.
+    pub(super) fn check_heirs_after_begin(&self, view: &View) -> Result<(), Rejection> {
+        let lacks_heir =
+            |(id, chunk): (&ChunkId, &ChunkRow)| chunk.sharers > 0 && view.first_sharer(id).is_none();
+        if view.chunks.iter().any(lacks_heir) {
+            return Err(self.refusal("an earlier upload with this id had other content; use a new upload id"));
+        }
+        Ok(())
+    }
+
     /// Refuses to release a chunk that has sharers outside of the view.
     pub(super) fn check_heirs(&self, before: &View, after: &View) -> Result<(), Rejection> {
         // Otherwise, the target is the only file that gives up chunks.

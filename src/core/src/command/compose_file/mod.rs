@@ -226,6 +226,7 @@ impl ComposeFile {
         let mut steps = Steps::new(view);
         if let Some(begin) = &self.deferred {
             steps.apply(self.begin(begin, id, view, context)?);
+            self.check_heirs_after_begin(&steps.view)?;
         }
         for copy in &self.vouched {
             if let Some(report) = copy.as_report(&steps.view, context) {
