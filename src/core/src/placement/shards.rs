@@ -88,10 +88,10 @@ impl Topology {
             .is_some_and(|leaf| left(leaf) >= shard_size.get())
     }
 
-    /// Returns the space that a node takes before it is full for shards.
-    pub fn room_for_shards(&self, id: &NodeId) -> ByteSize {
-        let room = |leaf| self.leaf(leaf).headroom.until_full(Purpose::Shard);
-        ByteSize::new(self.leaf_of(id).map_or(0, room))
+    /// Returns the space that a node takes before it is full for shards; `None` if it takes no chunks at all.
+    pub fn room_for_shards(&self, id: &NodeId) -> Option<ByteSize> {
+        let leaf = self.leaf(self.leaf_of(id)?);
+        (!leaf.is_unfit).then(|| ByteSize::new(leaf.headroom.until_full(Purpose::Shard)))
     }
 
     /// Like [`Self::shared_domain`], for the copies of a chunk on these nodes. Its shards are also poorly spread if one domain takes

@@ -45,6 +45,8 @@ pub struct Topology {
 pub(super) struct Leaf {
     pub(super) id: NodeId,
     pub(super) headroom: Headroom,
+    /// It takes no chunks whatever its space, for example because it is inactive or draining.
+    pub(super) is_unfit: bool,
     /// Initial weight in the random choice: free space reduced by load, scaled down so that the sum fits into a u64.
     pub(super) weight: u64,
     /// For each level, the range of leaves in the same domain, including this one.
@@ -94,6 +96,7 @@ impl Topology {
                 } else {
                     Headroom::NONE
                 },
+                is_unfit: candidate.unfit.is_some(),
                 weight: (weight >> scale) as u64,
                 named_domain: candidate
                     .domain

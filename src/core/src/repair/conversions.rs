@@ -98,8 +98,10 @@ impl Conversions {
             .terms
             .time_to_send(total)
             .max(node.terms.time_to_receive(total));
+        // A node that takes no chunks needs no space. A lost one stays in the rows of its chunks until it is removed.
+        let room = topology.room_for_shards(id);
         load.chunks < MAX_PER_NODE
-            && total.get() <= topology.room_for_shards(id).get() / SPACE_DIVISOR
+            && room.is_none_or(|room| total.get() <= room.get() / SPACE_DIVISOR)
             && total <= progress.capacity_of(node)
             && line_time <= Workload::LINE_TIME
     }

@@ -108,6 +108,20 @@ fn conversions_back_have_the_same_limits() {
 }
 
 #[test]
+fn lost_node_does_not_hold_back_the_conversions_of_its_chunks() {
+    let mut page = without_policy(chunks("coded", 100, 0, 6));
+    for (_, row) in &mut page {
+        let mut lost = row.replicas[5].clone();
+        lost.node = "lost".into();
+        row.replicas.push(lost);
+    }
+    let lost = store("lost").capability("shards", "1").silent_for(600);
+    let running = NODES.map(|id| store(id).capability("shards", "1"));
+    let nodes = node_map(running.into_iter().chain([lost]));
+    assert_eq!(started(&page, &nodes, &mut RepairMemory::default()), 64);
+}
+
+#[test]
 fn new_leader_finishes_what_has_begun_first() {
     let nodes = network(|node| node);
     let no_tasks = Workload::default();
