@@ -3,8 +3,8 @@
 use super::{Entry, Stack};
 use crate::command::LocationChange::Add;
 use crate::command::{
-    ChangeLock, ChangePolicy, Command, ComposeFile, DeleteFile, DiscardFiles, Lifetimes, MarkDeleted,
-    NewVersion, Position, Source, UpdateCluster, WithdrawVersion,
+    ApplyPolicies, ChangeLock, ChangePolicy, Command, ComposeFile, DeleteFile, DiscardFiles, Lifetimes,
+    MarkDeleted, NewVersion, Position, Source, UpdateCluster, WithdrawVersion,
 };
 use crate::id::{FileId, Stage};
 use crate::retention::rank_at;
@@ -547,4 +547,25 @@ fn restore_keeps_the_hold_and_the_longer_lock_that_a_version_got_after_the_backu
             _ => None,
         });
     assert_eq!(Vec::from_iter(restored), [bucket.entry("a").row.lock()]);
+}
+
+#[test]
+fn withdrawn_version_gets_a_new_number_of_copies_together_with_its_chunks() {
+    let mut bucket = Bucket::with(state(Versioning::On));
+    bucket.put("old");
+    bucket.put("new");
+    bucket.change_policy(ChangePolicy {
+        copies: Some(Some(2)),
+        ..ChangePolicy::default()
+    });
+    bucket.0.apply(bucket.withdrawal("old", Client)).unwrap();
+    assert_eq!(bucket.0.chunk("old").unwrap().needs, []);
+
+    let files = bucket.0.model().files().keys().cloned().collect();
+    let applying = ApplyPolicies {
+        files,
+        finished: None,
+    };
+    bucket.0.apply(Command::ApplyPolicies(applying)).unwrap();
+    assert_eq!(bucket.0.chunk("old").unwrap().needs, [(2, 1)]);
 }

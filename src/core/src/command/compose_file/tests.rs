@@ -6,7 +6,7 @@ use crate::encoding::Version;
 use crate::id::{FileId, Stage};
 use crate::retention::Retention;
 use crate::row::{Attributes, Fate, Metadata};
-use crate::testing::{NewFile, World, locations};
+use crate::testing::{NewFile, World, delete, locations};
 use crate::units::{ByteSize, Millis};
 use crate::{ReadSet, Rejection, Response};
 
@@ -337,4 +337,33 @@ fn move_with_new_content_links_both_names() {
     assert_eq!(from.id, FileId::from("a/f"));
     let left = world.file(versions(&world)[0].as_str()).unwrap().provenance;
     assert_eq!((left.fate, left.moved_to), (Fate::Moved, Some("b/f".into())));
+}
+
+#[test]
+fn move_with_new_content_never_releases_a_chunk_that_a_third_file_has() {
+    // The target is the home of the chunk, and the moved file is its first sharer.
+    let mut world = world_with(NewFile::new("b/f", ["c"]));
+    world.set_version(Version::RENAMES);
+    for file in ["a/f", "third"] {
+        world.apply(NewFile::new(file, ["c"]).on(["n1"])).unwrap();
+    }
+    world.apply(NewFile::new("new", ["d"]).on(["n1"])).unwrap();
+    world.apply(locations("d", LocationChange::Add, ["n1"])).unwrap();
+    let part = FileId::from("b/f").part("1");
+    compose(&mut world, &["new"], part.as_str(), false).unwrap();
+    let moving = Command::ComposeFile(ComposeFile {
+        removes_sources: true,
+        copies: 1,
+        origin: Some(Box::new(Source::new("a/f".into()))),
+        ..ComposeFile::new(vec![Source::new(part)], "b/f".into(), Millis::new(0))
+    });
+
+    let refused = world.apply(moving.clone());
+    assert!(
+        matches!(refused, Err(Rejection::CannotCompose { .. })),
+        "{refused:?}"
+    );
+    world.apply(delete("b/f")).unwrap();
+    world.apply(moving).unwrap();
+    assert_eq!(world.chunk("c").unwrap().home, Some("third".into()));
 }
