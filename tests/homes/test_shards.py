@@ -11,7 +11,8 @@ FILE_SIZE = 1_000_000
 
 def test_conversion_costs_what_its_dry_run_says_and_all_clients_read_through_a_relay(internet):
     relay = Server(internet, "relay")
-    settings = {"coordinator.gc_grace": "1s"}
+    # A slow upload can leave a surplus copy, and a conversion waits until that is gone.
+    settings = {"coordinator.gc_grace": "1s", "coordinator.trim_after": "0s"}
     env = {"GRPC_RELAYS": f"{relay.ip}:{RELAY_PORT}"}
     cluster = Cluster(Server(internet, "server"), env=env, settings=settings, encrypts=False)
     Gateway(cluster, relay, "relay")
@@ -20,6 +21,7 @@ def test_conversion_costs_what_its_dry_run_says_and_all_clients_read_through_a_r
     ana = User(cluster, at_home(internet, "ana"))
     ana.put("videos", files, "--durability=3")
     cluster.wait_until_two_nodes_may_fail()
+    wait_for(lambda: sum(len(node.chunks()) for node in nodes), lambda copies: copies == 3 * FILES)
 
     def cost_of(action):
         before = sent_by(nodes)
