@@ -351,6 +351,7 @@ def test_interrupted_transfers_resume(shell):
 def test_coded_file_is_read_and_encrypted_again(tmp_path):
     settings = [
         "coordinator.gc_grace=0s",
+        "coordinator.trim_after=0s",
         "coordinator.heartbeat_interval=300ms",
         "coordinator.heartbeat_flush=100ms",
         "limits.min_coded_chunk_size=256",
