@@ -12,6 +12,12 @@ from support import random_files, wait_for
 MB = 1_000_000
 
 
+@pytest.fixture
+def cluster(internet):
+    """Has the default timers. Short ones start repair during an upload, which then sends more bytes."""
+    return Cluster(Server(internet, "server"), timers={})
+
+
 def times_sent(line, size, upload):
     """Returns the bytes on an uplink for each stored byte, in the best of three uploads.
 
@@ -110,8 +116,6 @@ def test_limits_of_nodes_are_not_taken_for_a_slow_uplink(internet, cluster):
         nodes.append(Node(cluster, host, "--upload-rate=500kB/s", "--download-rate=500kB/s"))
     for node in nodes:
         node.process.wait_for_log(REACHED_DIRECTLY)
-    # With the short delays of these tests, repair would send copies too.
-    cluster.run("repair", "pause")
 
     User(cluster, Server(internet, "ana")).put("film", random_files(count=1, size=4 * MB), "--durability=3")
     sent = [node.host.site.line.sent_bytes for node in nodes]
