@@ -45,6 +45,7 @@ async fn new_cluster_and_its_successor_have_no_end_unless_one_is_chosen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test upgrade"]
 async fn cluster_of_the_last_release_gets_lasting_certificates_while_it_runs() {
     let mut site = Site::new();
     site.program = Some(current_release().program());
