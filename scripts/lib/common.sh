@@ -9,10 +9,11 @@ fi
 repository=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/zephyrfs-coordinator
 
-# Long tests with random or exhaustive inputs, which form the group simulations of scripts/test.
+# Long tests with random or exhaustive inputs, or with large simulated networks. They form the group simulations of scripts/test.
 # shellcheck disable=SC2034 # Used by scripts/test and scripts/check.
 readonly SIMULATED=(tests::cluster:: conformance:: random_stories_ seed_decides_ tests::simulation:: kv::tests::
-    snapshots::power:: snapshots::transfer:: log_migration:: _survive_power_cuts_ flipped_bits_and_)
+    snapshots::power:: snapshots::transfer:: log_migration:: _survive_power_cuts_ flipped_bits_and_
+    room:: conversions:: outage_tests:: planted_bugs_)
 
 step() { printf '\n== %s\n' "$*"; }
 
