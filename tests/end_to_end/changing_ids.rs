@@ -188,8 +188,21 @@ async fn files_of_a_bbolt_database_are_found_after_their_node_restarts() {
         .map(|port| (port, "0"))
         .to_vec();
     settings.push(("DATA_PATH", data.to_str().unwrap()));
-    assert_eq!(run_to_end("coordinator", &[], &settings).await.code, Some(1));
+    let failed = run_to_end("coordinator", &[], &settings).await;
+    assert!(
+        failed.code == Some(1) && !failed.stderr.contains("panicked"),
+        "{failed:?}"
+    );
+    for words in [
+        "failed to open database",
+        "coordinator.db",
+        "bbolt",
+        "move it out of the way",
+    ] {
+        assert!(failed.stderr.contains(words), "{words}: {failed:?}");
+    }
     fs::rename(data.join("coordinator.db"), &old).unwrap();
+    assert!(fs::read(&old).unwrap() == original);
     fs::write(&old, &original[..40_000]).unwrap();
     let refused = import().await;
     assert!(

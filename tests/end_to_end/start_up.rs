@@ -105,26 +105,6 @@ async fn data_directory_that_cannot_be_created_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bbolt_file_is_refused_and_unchanged() {
-    let directory = TempDir::new().unwrap();
-    let path = directory.path().join("coordinator.db");
-    let mut bbolt = vec![0_u8; 16_384];
-    bbolt[16..20].copy_from_slice(&0xED0C_DAED_u32.to_le_bytes());
-    std::fs::write(&path, &bbolt).unwrap();
-    let ended = start(directory.path(), &[], &[]).await;
-    assert_fails(
-        &ended,
-        &[
-            "failed to open database",
-            "coordinator.db",
-            "bbolt",
-            "move it out of the way",
-        ],
-    );
-    assert_eq!(std::fs::read(&path).unwrap(), bbolt);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn database_of_another_program_is_refused_and_unchanged() {
     let data = TempDir::new().unwrap();
     let path = data.path().join("coordinator.db");

@@ -150,23 +150,16 @@ def test_repeating_is_harmless_and_the_kit_stays_out_of_the_log(hub):
     hub.stop()
     assert "Nothing was changed" in hub.refusal("hub", "127.0.0.1", f"--dir={hub.directory}", "--foreground")
 
+    # A hub whose keys were moved away is not replaced by an empty one.
+    shutil.move(hub.directory / "ca", hub.root / "safe")
+    assert "Put `ca` back" in hub.refusal(*hub.setup)
+    shutil.move(hub.root / "safe", hub.directory / "ca")
+
     hub.setup = ["hub", f"--dir={hub.directory}", "--foreground"]
     hub.start()
     assert hub.request("GET", "/api/v1/nodes", token).ok
     assert hub.kit() == kit
     assert not KIT.search((hub.root / "hub.log").read_text())
-
-
-def test_hub_whose_keys_were_moved_away_is_not_replaced_by_an_empty_one(hub):
-    hub.start()
-    token = hub.new_token("ana")
-    hub.stop()
-    shutil.move(hub.directory / "ca", hub.root / "safe")
-    assert "Put `ca` back" in hub.refusal(*hub.setup)
-
-    shutil.move(hub.root / "safe", hub.directory / "ca")
-    hub.start()
-    assert hub.request("GET", "/api/v1/nodes", token).ok
 
 
 def test_refusals_say_what_to_change_and_create_nothing(hub):

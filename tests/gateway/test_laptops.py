@@ -156,9 +156,12 @@ def test_paths_begin_in_the_users_own_folder(laptop, anna):
     assert "--overwrite" in laptop.refusal("echo changed >note.txt; coordinator file get note.txt")
 
 
-def test_scheduled_mirror_has_its_own_credential_and_runs_when_it_is_due(laptop, anna):
+def test_scheduled_mirror_has_its_own_credential_and_runs_when_it_is_due(laptop, anna, cluster):
     options = "--exclude '*.tmp' --limit-rate 10MB/s"
     job = laptop.schedule(options)
+    [watched] = cluster.call(anna.token, "GET", "mirrors").json()["items"]
+    assert (watched["folder"], watched["period_seconds"]) == (f"{anna.folder}Pictures/", 24 * 3600)
+    assert watched["succeeded_at"] is not None
     assert laptop.schedule(options) == job
     assert anna.devices() == ["", "Pictures/"]
 
@@ -173,17 +176,8 @@ def test_scheduled_mirror_has_its_own_credential_and_runs_when_it_is_due(laptop,
 
     laptop.run("coordinator mirror stop ~/Pictures; coordinator file show Pictures/2.jpg")
     assert anna.devices() == [""]
-    assert "no mirror" in laptop.refusal(job)
-
-
-def test_cluster_watches_a_mirror_until_it_is_stopped(laptop, anna, cluster):
-    laptop.schedule()
-    [mirror] = cluster.call(anna.token, "GET", "mirrors").json()["items"]
-    assert (mirror["folder"], mirror["period_seconds"]) == (f"{anna.folder}Pictures/", 24 * 3600)
-    assert mirror["succeeded_at"] is not None
-
-    laptop.run("coordinator mirror stop ~/Pictures")
     assert cluster.call(anna.token, "GET", "mirrors").json()["items"] == []
+    assert "no mirror" in laptop.refusal(job)
 
 
 def test_confirmation_of_the_first_run_does_not_apply_to_scheduled_ones(laptop):

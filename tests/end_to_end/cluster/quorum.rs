@@ -59,23 +59,12 @@ async fn lone_survivor_refuses_requests_until_second_replica_returns() {
     cluster.replica_mut(&third).start();
     cluster.until_healthy().await;
     assert_all_registered(&cluster, &files).await;
-    cluster.end().await;
-}
 
-#[tokio::test(flavor = "multi_thread")]
-async fn replicas_stop_cleanly_with_and_without_quorum() {
-    let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
+    // A follower, a leader and a replica without a quorum each stop cleanly.
     let leader = cluster.until_leader().await;
-    let follower = cluster.others(&leader)[0].clone();
-    assert_eq!(cluster.replica_mut(&follower).stop().await, Some(0), "a follower");
-    let term = cluster.replica(&leader).status().await.unwrap().term;
-    assert_eq!(cluster.replica_mut(&leader).stop().await, Some(0), "a leader");
-    assert!(term > 0);
-    let last = cluster.others(&leader)[1].clone();
-    assert_eq!(
-        cluster.replica_mut(&last).stop().await,
-        Some(0),
-        "a replica without a quorum"
-    );
+    let followers = cluster.others(&leader);
+    for name in [&followers[0], &leader, &followers[1]] {
+        assert_eq!(cluster.replica_mut(name).stop().await, Some(0), "{name}");
+    }
     cluster.end().await;
 }
