@@ -28,8 +28,9 @@ async fn check_leader_loss(loss: Loss, words: &str) {
     cluster.register_nodes(4).await;
     let load = Load::start("f", &cluster.apis(CLIENT_TIMEOUT), 2);
     load.until_acknowledged(20, &cluster.names()).await;
-    let leader = cluster.until_leader().await;
-    let term = cluster.replica(&leader).status().await.unwrap().term;
+    // Both come from one response, because a stall may cause an election at any time.
+    let before = cluster.until_healthy().await;
+    let (term, leader) = (before.term, before.leader.unwrap());
     let survivors = cluster.others(&leader);
     let lost_at = load.now();
     let lost = cluster.replica_mut(&leader);

@@ -10,6 +10,9 @@ use super::{LONG_DELAYS, SOON_INACTIVE, StorageNetwork, flip_bit};
 
 const MIB: usize = 1 << 20;
 
+/// An upload replaces a node that stalls, which may leave a surplus copy. A conversion waits until that is deleted.
+const TRIM_AT_ONCE: &str = "--set=coordinator.trim_after=0s";
+
 fn is_shard(name: &str) -> bool {
     name.contains('.')
 }
@@ -20,6 +23,11 @@ fn format_of(store: &TestStore) -> Value {
 }
 
 impl StorageNetwork {
+    /// Starts a network that deletes surplus copies at once.
+    async fn start_trimming(stores: usize, arguments: &[&str]) -> Self {
+        Self::start_with(stores, &[arguments, &[TRIM_AT_ONCE]].concat()).await
+    }
+
     /// Waits until the running nodes have this many whole copies and shards, and the coordinator has no more work.
     async fn until_layout(&self, expected: (usize, usize)) {
         until_ok("the chunks have their layout", async || {
@@ -92,8 +100,7 @@ impl StorageNetwork {
 #[tokio::test(flavor = "multi_thread")]
 async fn file_takes_half_the_space_heals_and_returns_to_copies() {
     // A node that stalls on a busy machine is replaced at once, and returns with surplus copies.
-    let mut network =
-        StorageNetwork::start_with(7, &["--set=coordinator.trim_after=0s", SOON_INACTIVE]).await;
+    let mut network = StorageNetwork::start_trimming(7, &[SOON_INACTIVE]).await;
     let content = network.create("large", 3 * MIB + 300_001);
     network.create("small", 1_000);
     network.put("large", &["--chunk-size", "1MiB"]).await;
@@ -132,7 +139,7 @@ async fn file_takes_half_the_space_heals_and_returns_to_copies() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn encrypted_files_ranges_and_earlier_versions_are_read_with_two_nodes_off() {
-    let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
+    let mut network = StorageNetwork::start_trimming(6, &LONG_DELAYS).await;
     network
         .ask("policy set / --data-shards 4 --keep-deleted 1h")
         .await;
@@ -189,7 +196,7 @@ async fn encrypted_files_ranges_and_earlier_versions_are_read_with_two_nodes_off
 
 #[tokio::test(flavor = "multi_thread")]
 async fn moved_folder_takes_its_shards_along_and_crowded_ones_are_reported() {
-    let mut network = StorageNetwork::start_with(3, &LONG_DELAYS).await;
+    let mut network = StorageNetwork::start_trimming(3, &LONG_DELAYS).await;
     network.ask("policy set a/ --copies 2 --data-shards 2").await;
     network.create("f", MIB);
     network.ask("file put @f --id a/f").await;
@@ -214,7 +221,7 @@ async fn moved_folder_takes_its_shards_along_and_crowded_ones_are_reported() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_shards_are_made_again_and_too_few_yield_no_bytes() {
-    let network = StorageNetwork::start(6).await;
+    let network = StorageNetwork::start_trimming(6, &[]).await;
     network.ask("policy set / --data-shards 4").await;
     let content = network.create("f", MIB);
     network.put("f", &[]).await;
@@ -241,7 +248,7 @@ async fn damaged_shards_are_made_again_and_too_few_yield_no_bytes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn holder_of_a_shard_serves_the_whole_chunk() {
-    let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
+    let mut network = StorageNetwork::start_trimming(6, &LONG_DELAYS).await;
     let content = network.create("f", 2 * MIB);
     network.put("f", &["--chunk-size", "1MiB"]).await;
     network.until_layout((6, 0)).await;
@@ -276,7 +283,7 @@ async fn holder_of_a_shard_serves_the_whole_chunk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn inventory_reveals_shards_of_the_wrong_size() {
-    let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
+    let mut network = StorageNetwork::start_trimming(6, &LONG_DELAYS).await;
     network.ask("policy set / --data-shards 4").await;
     network.create("f", MIB);
     network.put("f", &[]).await;
@@ -302,7 +309,7 @@ async fn inventory_reveals_shards_of_the_wrong_size() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rescued_shards_are_read_and_repaired_from() {
     let settings = [&LONG_DELAYS[..], &[SOON_INACTIVE]].concat();
-    let mut network = StorageNetwork::start_with(6, &settings).await;
+    let mut network = StorageNetwork::start_trimming(6, &settings).await;
     network.ask("policy set / --data-shards 4").await;
     let content = network.create("f", MIB);
     network.put("f", &[]).await;
@@ -344,7 +351,7 @@ async fn rescued_shards_are_read_and_repaired_from() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn further_shards_of_a_healthy_chunk_are_collected() {
-    let mut network = StorageNetwork::start_with(6, &LONG_DELAYS).await;
+    let mut network = StorageNetwork::start_trimming(6, &LONG_DELAYS).await;
     network.ask("policy set / --data-shards 4").await;
     let content = network.create("f", MIB);
     network.put("f", &[]).await;

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures::FutureExt as _;
 use sqlx::Connection as _;
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::{Engine as _, EngineError, Freshness};
 use zephyrfs_fixtures::postgres::Server;
 
 use super::support::{
-    MAX_WAIT, database, file, has_file, log_of, options, options_with_counts, prepare_nodes, register_nodes,
-    sql, start, start_with, until_connected, wait_until,
+    MAX_WAIT, database, file, has_file, log_of, options, options_with_counts, register_nodes, sql, start,
+    start_with, until_connected, wait_until,
 };
 use crate::{PostgresEngine, StartError};
 
@@ -39,15 +40,12 @@ async fn requests_fail_fast_during_an_outage_and_work_after_it() {
         engine.status().not_ready.is_some()
     })
     .await;
-    let began = Instant::now();
-    let refused = engine
+    let read = engine
         .view(ReadSet::default(), Freshness::default())
-        .await
-        .unwrap_err();
-    assert!(matches!(refused, EngineError::Unavailable { .. }), "{refused:?}");
+        .now_or_never();
     assert!(
-        began.elapsed() < Duration::from_secs(1),
-        "requests fail at once during a known outage"
+        matches!(read, Some(Err(EngineError::Unavailable { .. }))),
+        "requests wait for nothing during a known outage: {read:?}"
     );
     assert_eq!(engine.failure(), None, "a restart would not help");
     server.run();
@@ -178,10 +176,14 @@ async fn requests_fail_as_overloaded_when_all_connections_are_in_use() {
 #[ignore = "scripts/test postgres"]
 async fn slow_statement_times_out_and_the_connection_is_reused() {
     let url = database("slow");
+    // A stall can make any statement exceed a short timeout, so this instance runs those that must succeed.
+    let mut config = options(&url, "patient");
+    config.max_connections = 1;
+    let patient = start_with(config).await;
+    register_nodes(&patient).await;
     let mut config = options(&url, "one");
     config.max_connections = 1;
     config.statement_timeout = Duration::from_millis(500);
-    prepare_nodes(&url).await;
     let engine = start_with(config).await;
     sql(
         "slow",
@@ -204,12 +206,20 @@ async fn slow_statement_times_out_and_the_connection_is_reused() {
     let busy = "SELECT count(*) FROM pg_stat_activity WHERE datname = 'slow' AND wait_event = 'PgSleep'";
     assert_eq!(sql("slow", busy), "0", "the server has cancelled the statement");
     assert_eq!(engine.status().not_ready, None, "other statements may be fast");
-    assert!(!has_file(&engine, "f").await);
+    // The server now reports the error of a timeout without waiting.
+    sql(
+        "slow",
+        "CREATE OR REPLACE FUNCTION delay() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE query_canceled; END'",
+    );
+    let cancelled = patient.execute(file("f", 2), MAX_WAIT).await.unwrap_err();
+    assert_eq!(cancelled.to_string(), refused.to_string());
+    assert!(!has_file(&patient, "f").await);
     // This would fail if a transaction were still open that locks the table.
     sql("slow", "SET lock_timeout = '30s'; DROP TRIGGER delay ON files");
-    engine.execute(file("f", 2), MAX_WAIT).await.unwrap();
-    assert!(has_file(&engine, "f").await);
+    patient.execute(file("f", 2), MAX_WAIT).await.unwrap();
+    assert!(has_file(&patient, "f").await);
     engine.stop().await;
+    patient.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -116,7 +116,6 @@ async fn operations_fail_when_server_stops_responding() {
     let (proxy_url, faults) = faulty_proxy(&url).await;
     let mut config = options(&proxy_url, "one");
     config.max_connections = 16;
-    config.statement_timeout = Duration::from_millis(500);
     let engine = start_with(config).await;
     wait_until("there are events", || engine.totals().index.get() > 1).await;
     // Afterwards there is a working connection for each operation, and one more, because a dump closes its connection.
@@ -134,7 +133,7 @@ async fn operations_fail_when_server_stops_responding() {
     }
     faults.is_frozen.send_replace(false);
     wait_until("the instance is ready again", || {
-        engine.status().not_ready.is_none()
+        engine.status().not_ready.is_none() && !engine.refuses_writes()
     })
     .await;
     assert_all_work(&engine).await;
@@ -172,21 +171,11 @@ async fn run_all(
     futures::future::join_all(each).await
 }
 
-/// Checks that all operations succeed. Only a server that responds can report a statement timeout, as it does on a busy
-/// machine, so that round is repeated.
+/// Checks that all operations succeed.
 async fn assert_all_work(engine: &PostgresEngine) {
-    let began = Instant::now();
-    loop {
-        let mut failed = run_all(engine).await;
-        failed.retain(|(_, outcome)| !matches!(outcome, Ok(Ok(()))));
-        if failed.is_empty() {
-            return;
-        }
-        let were_slow = failed
-            .iter()
-            .all(|(_, outcome)| format!("{outcome:?}").contains("database.statement_timeout"));
-        assert!(were_slow && began.elapsed() < MAX_WAIT, "{failed:?}");
-    }
+    let mut failed = run_all(engine).await;
+    failed.retain(|(_, outcome)| !matches!(outcome, Ok(Ok(()))));
+    assert!(failed.is_empty(), "{failed:?}");
 }
 
 /// Deadline of a command. It is longer than the timeout of each step.
