@@ -11,8 +11,8 @@ use crate::engine::{SearchScope, assign_sequence_numbers};
 use crate::error::StoreError;
 use crate::session::Session;
 
-/// Half of the events are much older than the others.
-const EVENTS: u64 = 200_000;
+/// Half of the events are old. The others are in the future, so they stay recent, and are more than a poll counts.
+const EVENTS: u64 = 50_000;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test postgres"]
@@ -23,7 +23,7 @@ async fn backlog_is_counted_and_numbered_in_order_of_time() {
     // Each event registers a file, without changes for watchers.
     let write = format!(
         "INSERT INTO events (event_id, happened_at, written_at, about_nodes, changes, totals_delta) \
-         SELECT gen_random_uuid(), now(), now() - (number % 2) * interval '1 hour', false, '\\x00', '{{0,0,0,0,1,0,0,0,0}}' \
+         SELECT gen_random_uuid(), now(), now() + (1 - number % 2 * 2) * interval '1 hour', false, '\\x00', '{{0,0,0,0,1,0,0,0,0}}' \
          FROM generate_series(1, {EVENTS}) AS number"
     );
     sql("backlog", &write);
@@ -42,15 +42,13 @@ async fn backlog_is_counted_and_numbered_in_order_of_time() {
     let files = engine.totals().value.files;
     assert!(files < EVENTS / 2, "a poll counts too many events: {files}");
     sql("backlog", "UPDATE coordinator SET leader_until = now()");
-    for numbered in (0..=EVENTS).step_by(20_000) {
-        wait_until(&format!("{numbered} events have a sequence number"), || {
-            engine.totals().index.get() > numbered
-        })
-        .await;
-    }
+    wait_until("all events have a sequence number", || {
+        engine.totals().index.get() > EVENTS
+    })
+    .await;
     assert_eq!(engine.totals().value.files, EVENTS);
     let first = "SELECT written_at < now() - interval '30 minutes', min(place), max(place) FROM events GROUP BY 1 ORDER BY 2";
-    assert_eq!(sql("backlog", first), "t|2|100001\nf|100002|200001");
+    assert_eq!(sql("backlog", first), "t|2|25001\nf|25002|50001");
     assert!(engine.status().not_ready.is_none(), "{:?}", engine.status());
     let mut connection = Session::lasting(PgConnection::connect(&url).await.unwrap());
     let epoch = engine.status().term;
