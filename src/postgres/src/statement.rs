@@ -92,10 +92,6 @@ impl Column {
     fn value(&self) -> String {
         format!("new.{}{}", self.0, self.2)
     }
-
-    fn key_condition(&self, table: &str) -> String {
-        format!("{table}.{name} = new.{name}", name = self.0)
-    }
 }
 
 impl Table {
@@ -114,20 +110,47 @@ impl Table {
                 )
             }
             WriteMode::Update => {
-                let (keys, others) = self.columns.split_at(self.keys);
-                let set = others
+                let set = self.columns[self.keys..]
                     .iter()
                     .map(|column| format!("{} = {}", column.0, column.value()));
-                let keys: Vec<String> = keys.iter().map(|column| column.key_condition(table)).collect();
                 format!(
                     "UPDATE {table} SET {} FROM {rows} WHERE {}",
                     set.collect::<Vec<_>>().join(", "),
-                    keys.join(" AND ")
+                    self.key_condition()
                 )
             }
         };
         statement.add(&sql);
     }
+
+    /// Adds a deletion of rows. Each column of the key was bound as one array, the last one at `last`.
+    pub(crate) fn delete(&self, statement: &mut Statement, last: usize) {
+        let keys = &self.columns[..self.keys];
+        let kinds: Vec<_> = keys.iter().map(|column| (column.0, column.1)).collect();
+        statement.add(&format!(
+            "DELETE FROM {} USING {} WHERE {}",
+            self.table,
+            unnest(last, &kinds),
+            self.key_condition()
+        ));
+    }
+
+    fn key_condition(&self) -> String {
+        let names: Vec<&str> = self.columns[..self.keys].iter().map(|column| column.0).collect();
+        join_by_key(self.table, "new", &names)
+    }
+}
+
+/// Returns a join condition that looks up a row of `table` for each row of `other`. Both have the columns of the key.
+///
+/// With plain equality, a table that was nearly empty at its last analysis is read completely, and each of its rows is compared with each
+/// row of `other`. The planner cannot turn a comparison with an array around.
+pub(crate) fn join_by_key(table: &str, other: &str, key: &[&str]) -> String {
+    let conditions = key.iter().enumerate().map(|(position, column)| match position {
+        0 => format!("{table}.{column} = ANY(ARRAY[{other}.{column}])"),
+        _ => format!("{table}.{column} = {other}.{column}"),
+    });
+    conditions.collect::<Vec<_>>().join(" AND ")
 }
 
 /// Array literal of texts. Needed for arrays of arrays, which `unnest` would flatten.

@@ -16,6 +16,7 @@ use crate::columns::{Time, Uuid, from_bigint, to_bigint};
 use crate::dump;
 use crate::error::StoreError;
 use crate::session::Session;
+use crate::statement::join_by_key;
 use crate::tables::{chunks, files, heartbeats, nodes, requests, tasks, tokens};
 
 /// All statements read the same snapshot.
@@ -50,10 +51,10 @@ pub(super) async fn all_nodes(
     connection: &mut Session,
 ) -> Result<At<Vec<(NodeId, NodeWithHeartbeat)>>, StoreError> {
     let sql = format!(
-        "SELECT last_place, {}, {} FROM coordinator LEFT JOIN nodes ON true \
-         LEFT JOIN heartbeats ON heartbeats.node_id = nodes.node_id ORDER BY nodes.node_id",
+        "SELECT last_place, {}, {} FROM coordinator LEFT JOIN nodes ON true {} ORDER BY nodes.node_id",
         nodes::COLUMNS,
-        heartbeats::COLUMNS
+        heartbeats::COLUMNS,
+        heartbeats::join()
     );
     let mut rows = query(AssertSqlSafe(sql)).fetch(connection);
     let (mut last_sequence, mut all) = (0, Vec::new());
@@ -81,9 +82,10 @@ pub(super) async fn nodes_by_id(
         .collect();
     let sql = format!(
         "SELECT {}, {}, (SELECT count(*) FROM tasks WHERE tasks.node_id = nodes.node_id) AS tasks FROM nodes \
-         LEFT JOIN heartbeats ON heartbeats.node_id = nodes.node_id WHERE nodes.node_id = ANY($1)",
+         {} WHERE nodes.node_id = ANY($1)",
         nodes::COLUMNS,
-        heartbeats::COLUMNS
+        heartbeats::COLUMNS,
+        heartbeats::join()
     );
     let rows = query(AssertSqlSafe(sql))
         .bind(names)
@@ -111,11 +113,12 @@ pub(super) async fn due(
     // and starting from the nodes takes ten times as long (measured with 100,000 nodes).
     let sql = format!(
         "WITH late AS MATERIALIZED (SELECT * FROM heartbeats WHERE beat_at < $1) \
-         SELECT {nodes}, {beats} FROM late JOIN nodes ON nodes.node_id = late.node_id WHERE silent_since IS NULL UNION ALL \
-         SELECT {nodes}, {beats} FROM nodes LEFT JOIN heartbeats ON heartbeats.node_id = nodes.node_id \
-         WHERE maintenance_until <= $2",
+         SELECT {nodes}, {beats} FROM late JOIN nodes ON {is_late} WHERE silent_since IS NULL UNION ALL \
+         SELECT {nodes}, {beats} FROM nodes {join_beats} WHERE maintenance_until <= $2",
         nodes = nodes::COLUMNS,
-        beats = heartbeats::COLUMNS
+        beats = heartbeats::COLUMNS,
+        is_late = join_by_key("nodes", "late", &["node_id"]),
+        join_beats = heartbeats::join()
     );
     let rows = query(AssertSqlSafe(sql))
         .bind(Time(silent_since))

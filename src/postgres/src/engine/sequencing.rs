@@ -13,6 +13,7 @@ use zephyrfs_core::Totals;
 use crate::columns::{Uuid, to_bigint};
 use crate::error::StoreError;
 use crate::session::Session;
+use crate::statement::join_by_key;
 use crate::tables::events::Delta;
 
 /// Maximum number of events that get their numbers in one transaction.
@@ -116,16 +117,16 @@ pub(crate) async fn assign_sequence_numbers(
         sum.iter_mut().zip(delta).for_each(|(sum, delta)| *sum += delta);
     }
     totals.iter_mut().zip(sum).for_each(|(total, sum)| *total += sum);
-    query(
+    query(AssertSqlSafe(format!(
         "WITH placed AS (UPDATE events SET place = $2 + given.number \
-         FROM unnest($1::uuid[]) WITH ORDINALITY AS given(event_id, number) \
-         WHERE events.event_id = given.event_id AND events.place IS NULL \
+         FROM unnest($1::uuid[]) WITH ORDINALITY AS given(event_id, number) WHERE {} \
          RETURNING usage_nodes, usage_copies, usage_bytes) \
          INSERT INTO node_usage SELECT added.node_id, sum(added.copies), sum(added.bytes) FROM placed CROSS JOIN LATERAL \
          unnest(usage_nodes, usage_copies, usage_bytes) AS added(node_id, copies, bytes) GROUP BY added.node_id \
          ON CONFLICT (node_id) DO UPDATE SET copies = node_usage.copies + excluded.copies, \
          bytes = node_usage.bytes + excluded.bytes",
-    )
+        join_by_key("events", "given", &["event_id"])
+    )))
     .bind(&ids)
     .bind(last)
     .execute(&mut *transaction)

@@ -297,9 +297,13 @@ impl Selection {
             "SELECT {} FROM chunk_sharers WHERE chunk_id = of_chunks.chunk_id",
             sharers::COLUMNS
         );
-        let named = files
-            .map(|files| format!("UNION ALL {of_chunk} AND file_id = ANY({files})"))
-            .unwrap_or_default();
+        // Both lists can be long. Going through the shorter one keeps a batch from looking up each file for each chunk.
+        let named = files.map_or_else(String::new, |files| {
+            format!(
+                "UNION ALL {of_chunk} AND abs(sharers) > cardinality({files}) AND file_id = ANY({files}) \
+                 UNION ALL {of_chunk} AND abs(sharers) <= cardinality({files}) AND (file_id IN (SELECT unnest({files}))) IS TRUE"
+            )
+        });
         // A lost chunk without sharers has -1.
         let sql = format!(
             "SELECT found.* FROM of_chunks CROSS JOIN LATERAL (({of_chunk} ORDER BY file_id LIMIT 1) {named}) AS found \
@@ -315,9 +319,10 @@ impl Selection {
         if let Some(ids) = self.keys(reads.nodes.iter().map(NodeId::as_str), holders)? {
             let sql = format!(
                 "SELECT {}, {}, nodes.xmin::text AS node_version, heartbeats.xmin::text AS beat_version FROM nodes \
-                 LEFT JOIN heartbeats ON heartbeats.node_id = nodes.node_id WHERE nodes.node_id = ANY({ids})",
+                 {} WHERE nodes.node_id = ANY({ids})",
                 nodes::COLUMNS,
-                heartbeats::COLUMNS
+                heartbeats::COLUMNS,
+                heartbeats::join()
             );
             self.parts.push((Part::Nodes, sql));
         }

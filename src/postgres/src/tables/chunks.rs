@@ -10,7 +10,7 @@ use zephyrfs_core::units::ByteSize;
 use super::nodes::size;
 use crate::columns::{TextEnum, Time, hash_with, split_hash, u32_from_bigint};
 use crate::error::StoreError;
-use crate::statement::{Column, Statement, Table, WriteMode, unnest};
+use crate::statement::{Column, Statement, Table, WriteMode};
 
 /// Columns of a chunk and its copies, to be selected from [`FROM`].
 pub(crate) const COLUMNS: &str = "chunks.chunk_id, hash, size_bytes, created_at, home_file_id, chunk_index, sharers, \
@@ -240,11 +240,7 @@ impl<'r> CopyChanges<'r> {
         let each = || self.deleted.iter();
         statement.bind(each().map(|(chunk, _)| chunk.as_str()).collect::<Vec<_>>())?;
         let last = statement.bind(each().map(|(_, node)| node.as_str()).collect::<Vec<_>>())?;
-        statement.add(&format!(
-            "DELETE FROM chunk_replicas USING {} WHERE chunk_replicas.chunk_id = new.chunk_id \
-             AND chunk_replicas.node_id = new.node_id",
-            unnest(last, &[("chunk_id", "text"), ("node_id", "text")])
-        ));
+        COPIES.delete(statement, last);
         Ok(())
     }
 }

@@ -8,11 +8,17 @@ use zephyrfs_core::row::{HeartbeatRow, NodeStats};
 use super::nodes::size;
 use crate::columns::{Time, from_bigint, to_bigint};
 use crate::error::StoreError;
-use crate::statement::{Column, Statement, Table, WriteMode};
+use crate::statement::{Column, Statement, Table, WriteMode, join_by_key};
 
 /// Columns of a heartbeat. They can be selected from `heartbeats` alone or joined to `nodes`.
 pub(crate) const COLUMNS: &str = "beat_at, storage_used, storage_available, chunks_stored, bandwidth_up, bandwidth_down, \
     cpu_usage, memory_usage, uptime_seconds";
+
+/// Adds the heartbeat to each row of `nodes`.
+pub(crate) fn join() -> String {
+    let condition = join_by_key("heartbeats", "nodes", &["node_id"]);
+    format!("LEFT JOIN heartbeats ON {condition}")
+}
 
 const HEARTBEATS: Table = Table {
     table: "heartbeats",

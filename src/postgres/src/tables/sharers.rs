@@ -6,7 +6,7 @@ use zephyrfs_core::id::{ChunkId, FileId};
 
 use crate::columns::u32_from_bigint;
 use crate::error::StoreError;
-use crate::statement::{Column, Statement, Table, WriteMode, unnest};
+use crate::statement::{Column, Statement, Table, WriteMode};
 
 pub(crate) const COLUMNS: &str = "chunk_id AS shared_chunk, file_id AS sharer, chunk_index AS sharer_index";
 
@@ -52,10 +52,6 @@ pub(crate) fn delete(statement: &mut Statement, keys: &[&(ChunkId, FileId)]) -> 
     }
     statement.bind(keys.iter().map(|(chunk, _)| chunk.as_str()).collect::<Vec<_>>())?;
     let last = statement.bind(keys.iter().map(|(_, file)| file.as_str()).collect::<Vec<_>>())?;
-    statement.add(&format!(
-        "DELETE FROM chunk_sharers USING {} WHERE chunk_sharers.chunk_id = new.chunk_id \
-         AND chunk_sharers.file_id = new.file_id",
-        unnest(last, &[("chunk_id", "text"), ("file_id", "text")])
-    ));
+    SHARERS.delete(statement, last);
     Ok(())
 }

@@ -9,7 +9,7 @@ use zephyrfs_core::row::{TaskKind, TaskReason, TaskRow};
 use super::nodes::size;
 use crate::columns::{TextEnum, Time, Uuid, u32_from_bigint};
 use crate::error::StoreError;
-use crate::statement::{Column, Statement, Table, WriteMode, unnest};
+use crate::statement::{Column, Statement, Table, WriteMode};
 
 pub(crate) const COLUMNS: &str = "node_id AS task_node, chunk_id AS task_chunk, task_id, kind, reason, \
     created_at AS task_created_at, deadline, attempt, source_node_id, size_bytes AS task_size";
@@ -90,9 +90,6 @@ pub(crate) fn delete(statement: &mut Statement, keys: &[&TaskKey]) -> Result<(),
     }
     statement.bind(keys.iter().map(|(node, _)| node.as_str()).collect::<Vec<_>>())?;
     let last = statement.bind(keys.iter().map(|(_, chunk)| chunk.as_str()).collect::<Vec<_>>())?;
-    statement.add(&format!(
-        "DELETE FROM tasks USING {} WHERE tasks.node_id = new.node_id AND tasks.chunk_id = new.chunk_id",
-        unnest(last, &[("node_id", "text"), ("chunk_id", "text")])
-    ));
+    TASKS.delete(statement, last);
     Ok(())
 }

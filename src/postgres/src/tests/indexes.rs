@@ -29,6 +29,10 @@ const MAX_ROWS_READ: u64 = 15_000;
 /// Number of random command sequences.
 const SEQUENCES: usize = 40;
 
+/// What the planner knows of tables that have filled up since their last analysis.
+const STATISTICS_OF_EMPTY_TABLES: &str =
+    "UPDATE pg_class SET reltuples = 0, relpages = 1 WHERE relnamespace = current_schema()::regnamespace";
+
 /// Statements that scan a whole table on purpose. All nodes are cached with their heartbeats. An index to find silent
 /// nodes would have to be updated with every heartbeat.
 const ON_PURPOSE: [(&str, &str); 3] = [
@@ -94,6 +98,22 @@ async fn random_commands(engine: &PostgresEngine, runner: &mut TestRunner) {
             }
         }
     }
+}
+
+async fn run_all_statements(url: &str, fullest_node: &str, runner: &mut TestRunner) {
+    let engine = start_with(options(url, "one")).await;
+    // A dump reads everything on purpose.
+    for (name, operation) in all_operations(&engine)
+        .into_iter()
+        .filter(|(name, _)| *name != "dump")
+    {
+        assert_eq!(operation.await, Ok(()), "{name}");
+    }
+    for node in [fullest_node, "unknown"] {
+        engine.chunks_on(&node.into(), None, 100).await.unwrap();
+    }
+    random_commands(&engine, runner).await;
+    engine.stop().await;
 }
 
 /// Adds rows to each table by copying one.
@@ -176,7 +196,7 @@ fn read(log: &str) -> BTreeMap<(String, String), u64> {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test postgres"]
 async fn statements_read_few_rows_of_large_tables() {
-    let server = Server::start(&FAST_SETTINGS);
+    let server = Server::start(&[FAST_SETTINGS.as_slice(), &["autovacuum=off"]].concat());
     let url = server.url(NAME);
     let mut runner = TestRunner::deterministic();
     let engine = start_with(options(&url, "one")).await;
@@ -226,19 +246,10 @@ async fn statements_read_few_rows_of_large_tables() {
         .unwrap();
     explain(&server);
 
-    let engine = start_with(options(&url, "one")).await;
-    // A dump reads everything on purpose.
-    for (name, operation) in all_operations(&engine)
-        .into_iter()
-        .filter(|(name, _)| *name != "dump")
-    {
-        assert_eq!(operation.await, Ok(()), "{name}");
-    }
-    for node in [fullest.as_str(), "unknown"] {
-        engine.chunks_on(&node.into(), None, 100).await.unwrap();
-    }
-    random_commands(&engine, &mut runner).await;
-    engine.stop().await;
+    run_all_statements(&url, &fullest, &mut runner).await;
+    server.sql(NAME, STATISTICS_OF_EMPTY_TABLES).unwrap();
+    run_all_statements(&url, &fullest, &mut runner).await;
+
     let mut read = read(&server.log());
     for (table, ..) in TABLES {
         assert!(
