@@ -209,7 +209,7 @@ impl Authority {
             )));
         }
         let issued = self.issue_between(request, now - CLOCK_TOLERANCE, end)?;
-        self.verify(&der(&issued.certificate)?).map_err(|reason| {
+        self.verify(&der(&issued.certificate)?, now).map_err(|reason| {
             TlsError::Authority(format!(
                 "its certificates would be refused ({reason}). Check that the key belongs to the first certificate of the file. If \
                  its name repeats a part, as in DC=com,DC=example, issue certificates with the CA's own tools"
@@ -317,13 +317,14 @@ impl Authority {
             .pem())
     }
 
-    /// Checks a new certificate as a server would.
-    fn verify(&self, certificate: &CertificateDer<'_>) -> Result<(), Box<dyn Error>> {
+    /// Checks a new certificate as a server would at the time `now`.
+    fn verify(&self, certificate: &CertificateDer<'_>, now: OffsetDateTime) -> Result<(), Box<dyn Error>> {
         let mut roots = RootCertStore::empty();
         roots.add(self.certificate.clone())?;
         let verifier =
             WebPkiClientVerifier::builder_with_provider(roots.into(), default_provider().into()).build()?;
-        verifier.verify_client_cert(certificate, &[], UnixTime::now())?;
+        let since_epoch = Duration::from_secs(now.unix_timestamp().try_into()?);
+        verifier.verify_client_cert(certificate, &[], UnixTime::since_unix_epoch(since_epoch))?;
         Ok(())
     }
 
