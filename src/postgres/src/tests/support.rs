@@ -223,13 +223,6 @@ pub(super) async fn register_nodes(engine: &PostgresEngine) {
     }
 }
 
-/// Like [`register_nodes`], with an instance of its own, so that the short timeouts of a test do not apply.
-pub(super) async fn prepare_nodes(url: &str) {
-    let engine = start(url, "setup").await;
-    register_nodes(&engine).await;
-    engine.stop().await;
-}
-
 /// Waits until the pool has a connection. Opening one may take longer than a short `acquire_timeout`.
 pub(super) async fn until_connected(engine: &PostgresEngine) {
     let began = Instant::now();

@@ -11,7 +11,7 @@ use zephyrfs_core::{Command, Proposal, ReadSet};
 
 use super::proxy::{Faults, faulty_proxy, proxy_with};
 use super::support::{
-    MAX_WAIT, database, file, node, options, prepare_nodes, register_nodes, start, start_with, wait_until,
+    MAX_WAIT, database, file, node, options, register_nodes, start, start_with, wait_until,
 };
 use crate::PostgresEngine;
 
@@ -112,11 +112,11 @@ pub(super) fn all_operations(engine: &PostgresEngine) -> Vec<(&'static str, BoxF
 #[ignore = "scripts/test postgres"]
 async fn operations_fail_when_server_stops_responding() {
     let url = database("silent");
-    prepare_nodes(&url).await;
     let (proxy_url, faults) = faulty_proxy(&url).await;
     let mut config = options(&proxy_url, "one");
     config.max_connections = 16;
     let engine = start_with(config).await;
+    register_nodes(&engine).await;
     wait_until("there are events", || engine.totals().index.get() > 1).await;
     // Afterwards there is a working connection for each operation, and one more, because a dump closes its connection.
     tokio::join!(assert_all_work(&engine), assert_all_work(&engine));

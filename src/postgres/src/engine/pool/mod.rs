@@ -222,8 +222,12 @@ impl ConnectionPool {
         let mut connection = self.connector.connect(self.statement_timeout).await?;
         connection.measure(self.statements.clone());
         if let Some(service_id) = self.service_id.get() {
-            let checked = timeout(TEST_TIMEOUT, schema::check_service(&mut connection, service_id)).await;
-            checked.unwrap_or_else(|_| Err(StoreError::no_response(TEST_TIMEOUT)))?;
+            let checked = timeout(
+                self.acquire_timeout,
+                schema::check_service(&mut connection, service_id),
+            )
+            .await;
+            checked.unwrap_or_else(|_| Err(StoreError::no_response(self.acquire_timeout)))?;
         }
         *self.server_limit() = None;
         self.open.fetch_add(1, Ordering::Relaxed);
