@@ -155,7 +155,7 @@ async fn change_is_audited_if_its_caller_disconnects() {
             .grpc(network.coordinator.endpoints().grpc),
     );
     let files: Vec<String> = (0..40).map(|number| format!("file-{number}-")).collect();
-    for (number, file_id) in (0..).zip(files.clone()) {
+    for (number, file_id) in (0_u32..).zip(files.clone()) {
         let file = wire::RegisterFileRequest {
             file_id: file_id.clone(),
             ..Default::default()
@@ -165,7 +165,9 @@ async fn change_is_audited_if_its_caller_disconnects() {
             file_id,
             expected_hash: None,
         });
-        let _cancelled = tokio::time::timeout(std::time::Duration::from_micros(number * 100), deleting).await;
+        // From 0.1 ms to nearly a second, so that some calls are cancelled midway at any speed of the machine.
+        let patience = std::time::Duration::from_micros(100 << (number / 3));
+        let _cancelled = tokio::time::timeout(patience, deleting).await;
     }
     let mut deleted = 0;
     for id in &files {
