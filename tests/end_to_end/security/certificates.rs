@@ -166,8 +166,8 @@ async fn change_is_audited_if_its_caller_disconnects() {
             expected_hash: None,
         });
         // From 0.1 ms to nearly a second, so that some calls are cancelled midway at any speed of the machine.
-        let patience = std::time::Duration::from_micros(100 << (number / 3));
-        let _cancelled = tokio::time::timeout(patience, deleting).await;
+        let timeout = std::time::Duration::from_micros(100 << (number / 3));
+        let _cancelled = tokio::time::timeout(timeout, deleting).await;
     }
     let mut deleted = 0;
     for id in &files {
