@@ -30,6 +30,7 @@ struct state {
     double bytes[DIRECTIONS];
     double stalls;
     double rounds;
+    double clock;
 };
 
 struct packet {
@@ -56,6 +57,11 @@ static double now(void) {
     return time.tv_sec + time.tv_nsec / 1e9;
 }
 
+static double line_time(void) {
+    double clock = state->clock;
+    return clock > 0 ? clock : now();
+}
+
 static double min(double a, double b) { return a < b ? a : b; }
 
 static double max(double a, double b) { return a > b ? a : b; }
@@ -69,7 +75,7 @@ static void receive(int direction, int device) {
         if (packet->size <= 0) {
             return;
         }
-        double time = now();
+        double time = line_time();
         double wait = max(queue->idle_at - time, 0);
         if (state->is_cut || wait > state->queue_ms / 1e3 || queue->tail - queue->head == MAX_PACKETS - 1) {
             continue;
@@ -85,7 +91,7 @@ static double deliver(int direction, int device) {
     struct queue *queue = &queues[direction];
     for (; queue->head != queue->tail; queue->head++) {
         struct packet *packet = &queue->ring[queue->head % MAX_PACKETS];
-        double remaining = packet->arrives_at - now();
+        double remaining = packet->arrives_at - line_time();
         if (remaining > 0) {
             return remaining;
         }

@@ -24,6 +24,8 @@ class Line(ctypes.Structure):
         ("stalls", ctypes.c_double),
         # Iterations of the emulator's loop.
         ("rounds", ctypes.c_double),
+        # Unless it is 0, packets travel by this time instead of `time.monotonic()`.
+        ("clock", ctypes.c_double),
     )
 
     def count_stalls(self):
