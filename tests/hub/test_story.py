@@ -266,13 +266,17 @@ class Story:
             request = ["--json", json.dumps({"id": file})]
             self.shared[file] = json.loads(self.browse("/api/links", *request, user=file.split("/")[0]))["path"]
 
-        def back_up():
-            # The regular backup would take up to five minutes.
-            self.query("backup create")
-            return self.query("status")["summary"]["surviving_backup_at"]
-
-        newest_change = self.world.clock.now().timestamp()
-        wait_for(back_up, lambda seconds: seconds and seconds > newest_change, pause=2)
+        # `status` shows whole seconds, and only a change causes a new backup. So one follows in a later second.
+        later = int(self.world.clock.now().timestamp()) + 1
+        wait_for(lambda: self.world.clock.now().timestamp(), lambda seconds: seconds >= later)
+        self.query("token create last-change --role viewer")
+        # The regular backup would take up to five minutes.
+        self.query("backup create")
+        wait_for(
+            lambda: self.query("status")["summary"]["surviving_backup_at"],
+            lambda seconds: seconds and seconds >= later,
+            pause=1,
+        )
 
         lost = self.hub
         self.hub = self.world.rent_server("second-server")
