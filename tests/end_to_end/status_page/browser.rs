@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use zephyrfs_tests::{Rest, until_ok};
+use zephyrfs_tests::{ReservedPorts, Rest, until_ok};
 
 /// Longer than any command takes on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,6 +28,7 @@ pub(super) struct Browser {
     api: Rest,
     session: String,
     _profile: TempDir,
+    _reserved: ReservedPorts,
 }
 
 impl Browser {
@@ -35,8 +36,11 @@ impl Browser {
     pub(super) async fn open(url: &str) -> Self {
         let chromium = find("chromium");
         let profile = TempDir::new().unwrap();
+        // With port 0, the driver takes any port for IPv6, and exits if that one is in use for IPv4.
+        let reserved = ReservedPorts::acquire();
+        let [port] = reserved.first();
         let mut driver = Command::new(find("chromedriver"))
-            .arg("--port=0")
+            .arg(format!("--port={port}"))
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             // A killed browser leaves files behind, which are deleted with its profile.
@@ -46,10 +50,12 @@ impl Browser {
             .spawn()
             .unwrap();
         let output = BufReader::new(driver.stdout.take().unwrap());
-        let port = output.lines().map_while(Result::ok).find_map(|line| {
-            let (_, port) = line.split_once("successfully on port ")?;
-            port.trim_end_matches('.').parse::<u16>().ok()
-        });
+        let has_started = output
+            .lines()
+            .map_while(Result::ok)
+            .inspect(|line| println!("chromedriver: {line}"))
+            .any(|line| line.contains("started successfully"));
+        assert!(has_started, "chromedriver has exited");
         let mut arguments = vec![
             "--headless".to_owned(),
             "--disable-gpu".to_owned(),
@@ -65,9 +71,10 @@ impl Browser {
         }
         let mut browser = Self {
             driver,
-            api: Rest::new(format!("http://127.0.0.1:{}", port.unwrap()), TIMEOUT),
+            api: Rest::new(format!("http://127.0.0.1:{port}"), TIMEOUT),
             session: "/session".to_owned(),
             _profile: profile,
+            _reserved: reserved,
         };
         let options = json!({"binary": chromium, "args": arguments});
         let capabilities = json!({"acceptInsecureCerts": true, "goog:chromeOptions": options});

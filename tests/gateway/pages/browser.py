@@ -12,7 +12,7 @@ from selenium.webdriver import Keys
 from selenium.webdriver.support.select import Select
 from selenium.webdriver.support.wait import WebDriverWait
 
-from lib.launcher import wait_for
+from lib.launcher import free_ports, wait_for
 
 FIND = """
 const top = [...document.querySelectorAll("body, dialog[open]")].at(-1);
@@ -138,7 +138,8 @@ def browser(downloads):
     }
     options.add_experimental_option("prefs", preferences)
     options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
-    with Page(options, webdriver.ChromeService(shutil.which("chromedriver"))) as page:
+    [port] = free_ports(1)
+    with Page(options, webdriver.ChromeService(shutil.which("chromedriver"), port=port)) as page:
         page.downloads = downloads
         page.set_script_timeout(180)
         yield page
