@@ -113,11 +113,11 @@ pub(super) async fn due(
     // and starting from the nodes takes ten times as long (measured with 100,000 nodes).
     let sql = format!(
         "WITH late AS MATERIALIZED (SELECT * FROM heartbeats WHERE beat_at < $1) \
-         SELECT {nodes}, {beats} FROM late JOIN nodes ON {is_late} WHERE silent_since IS NULL UNION ALL \
+         SELECT {nodes}, {beats} FROM late JOIN nodes ON {same_node} WHERE silent_since IS NULL UNION ALL \
          SELECT {nodes}, {beats} FROM nodes {join_beats} WHERE maintenance_until <= $2",
         nodes = nodes::COLUMNS,
         beats = heartbeats::COLUMNS,
-        is_late = join_by_key("nodes", "late", &["node_id"]),
+        same_node = join_by_key("nodes", "late", &["node_id"]),
         join_beats = heartbeats::join()
     );
     let rows = query(AssertSqlSafe(sql))

@@ -298,6 +298,7 @@ impl Selection {
             sharers::COLUMNS
         );
         // Both lists can be long. Going through the shorter one keeps a batch from looking up each file for each chunk.
+        // `IS TRUE` keeps the subquery a hashed filter. As a join, it could do just those lookups.
         let named = files.map_or_else(String::new, |files| {
             format!(
                 "UNION ALL {of_chunk} AND abs(sharers) > cardinality({files}) AND file_id = ANY({files}) \
