@@ -1,6 +1,7 @@
 //! Leaves out the content that was purged after a backup. Its chunks become unknown ones, which only an operator can delete.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::successors;
 
 use super::files::digest;
 use super::{Grants, Revocations};
@@ -8,21 +9,33 @@ use crate::id::{ChunkId, FileId, RequestId, Stage};
 use crate::row::{AppliedPolicies, ChunkRow, Fate, FileRow, Policies, Row};
 use crate::units::{ByteSize, Timestamp};
 
-/// Digests of the versions of a state, including the current ones.
+/// A file is followed through at most this many moves. That also ends a circle of moves within one millisecond.
+const MAX_MOVES: usize = 1_000;
+
+/// The versions of a state, including the current ones. Names and contents are digests, which take far less memory.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Versions {
     uploaded: BTreeSet<Version>,
-    contents: BTreeSet<u64>,
+    /// For each name and content, since when its newest version was current.
+    contents: BTreeMap<(u64, u64), Timestamp>,
+    /// The earlier name, the time and the new name of each move.
+    moves: BTreeSet<(u64, Timestamp, u64)>,
     /// The identities of the purged ones.
-    traces: BTreeSet<u64>,
+    traces: BTreeSet<Identity>,
 }
 
-/// The identity of a version, which its trace keeps, and its content.
-type Version = (u64, u64);
+/// The name of a version, and since when it was current. Its trace keeps both.
+type Identity = (u64, Timestamp);
+
+/// The identity of a version, and its content.
+type Version = (Identity, u64);
+
+fn name_of(id: &FileId) -> u64 {
+    digest(id.parts().0, b"")
+}
 
 fn version_of(id: &FileId, row: &FileRow) -> Version {
-    let identity = digest(id.parts().0, &row.current_since().as_millis().to_le_bytes());
-    (identity, digest(row.hash.as_str(), b""))
+    ((name_of(id), row.current_since()), digest(row.hash.as_str(), b""))
 }
 
 impl Versions {
@@ -30,16 +43,32 @@ impl Versions {
         if id.stage() == Stage::Upload || row.is_marker() {
             return;
         }
-        let (identity, content) = version_of(id, row);
+        let (identity @ (name, since), content) = version_of(id, row);
+        if let Some(from) = &row.provenance.moved_from {
+            self.moves.insert((name_of(&from.id), from.at, name));
+        }
         if row.provenance.fate == Fate::Purged {
             self.traces.insert(identity);
             return;
         }
-        self.contents.insert(content);
+        let newest = self.contents.entry((name, content)).or_default();
+        *newest = since.max(*newest);
         // A registered file also leaves a trace when it merely expires.
         if row.is_uploaded() {
             self.uploaded.insert((identity, content));
         }
+    }
+
+    /// Follows the file of a version through its moves, and returns the start of its newest version with the same content.
+    fn newest_with_content(&self, (identity, content): Version) -> Option<Timestamp> {
+        let next_name = |&(name, since): &Identity| {
+            let &(from, at, to) = self.moves.range((name, since, 0)..).next()?;
+            (from == name).then_some((to, at))
+        };
+        successors(Some(identity), next_name)
+            .take(MAX_MOVES)
+            .filter_map(|(name, _)| self.contents.get(&(name, content)).copied())
+            .max()
     }
 }
 
@@ -122,8 +151,12 @@ impl Revocations {
                 .versions
                 .uploaded
                 .range((identity, 0)..=(identity, u64::MAX));
-            // Content that lives on, for example after a move, has no other file in the backup.
-            let gone = earlier.filter(|(_, content)| !other.versions.contents.contains(content));
+            // A file lives on if only its history was purged, as after a move. It then needs its newest row in the backup.
+            let gone = earlier.filter(|&&version| {
+                let ((_, since), _) = version;
+                let lives_on = other.versions.newest_with_content(version).is_some();
+                !lives_on || backup.versions.newest_with_content(version) > Some(since)
+            });
             self.purges.versions.extend(gone);
         }
     }
@@ -182,7 +215,9 @@ impl Revocations {
 #[cfg(test)]
 mod tests {
     use super::super::{Grants, Revocations};
-    use crate::command::{ChangePolicy, Command, DeleteFile, DiscardFiles, LocationChange};
+    use crate::command::{
+        ChangePolicy, Command, ComposeFile, DeleteFile, DiscardFiles, LocationChange, Source,
+    };
     use crate::model::invariants;
     use crate::row::{Fate, Row};
     use crate::testing::{NewFile, World, locations};
@@ -214,27 +249,25 @@ mod tests {
         world.apply(Command::DeleteFile(deletion)).unwrap();
     }
 
-    #[test]
-    fn purged_content_stays_away_unless_it_lives_on_in_another_file() {
-        let mut world = World::with_nodes(["n1"]);
-        world.supervise();
-        let policy = ChangePolicy {
-            prefix: "d/".to_owned(),
-            copies: Some(Some(4)),
-            ..ChangePolicy::default()
+    fn rename(world: &mut World, from: &str, to: &str) {
+        let source = Source {
+            is_proven: true,
+            ..Source::new(from.into())
         };
-        world.apply(Command::ChangePolicy(policy)).unwrap();
-        put(&mut world, "d/current", &["own", "shared"]);
-        put(&mut world, "d/kept", &["shared", "kept"]);
-        put(&mut world, "d/moved", &["moved"]);
-        put(&mut world, "d/version", &["old", "kept"]);
-        delete(&mut world, "d/version");
+        let rename = ComposeFile {
+            removes_sources: true,
+            copies: 1,
+            ..ComposeFile::new(vec![source], to.into(), Millis::from_seconds(60))
+        };
+        world.apply(Command::ComposeFile(rename)).unwrap();
+        world.advance(Millis::new(1));
+    }
+
+    /// Takes a backup, makes changes, and purges all history. Returns the rows that a restore of the backup gives.
+    fn restore_after_purge(mut world: World, changes: impl FnOnce(&mut World)) -> Vec<Row> {
         let rows = world.model().rows();
         let backup = grants(&world);
-
-        put(&mut world, "elsewhere", &["moved"]);
-        delete(&mut world, "d/moved");
-        delete(&mut world, "d/current");
+        changes(&mut world);
         for file in world.model().files().clone().into_keys() {
             let purge = DiscardFiles {
                 files: vec![file],
@@ -249,18 +282,86 @@ mod tests {
         let kept = rows.into_iter().filter_map(|row| revocations.apply(row));
         let restored: Vec<_> = kept.chain(revocations.added_rows()).collect();
         invariants::check(&restored).unwrap();
+        restored
+    }
 
-        let mut files = Vec::new();
+    fn files_with_content(rows: &[Row]) -> Vec<&str> {
+        let files = rows.iter().filter_map(|row| match row {
+            Row::File(id, file) if file.provenance.fate != Fate::Purged => Some(id.as_str()),
+            _ => None,
+        });
+        files.collect()
+    }
+
+    #[test]
+    fn purged_content_stays_away_unless_its_file_was_only_moved() {
+        let mut world = World::with_nodes(["n1"]);
+        world.supervise();
+        let policy = ChangePolicy {
+            prefix: "d/".to_owned(),
+            copies: Some(Some(4)),
+            ..ChangePolicy::default()
+        };
+        world.apply(Command::ChangePolicy(policy)).unwrap();
+        put(&mut world, "d/current", &["own", "shared"]);
+        put(&mut world, "d/kept", &["shared", "kept"]);
+        put(&mut world, "d/moved", &["moved"]);
+        put(&mut world, "d/version", &["old", "kept"]);
+        delete(&mut world, "d/version");
+
+        let restored = restore_after_purge(world, |world| {
+            rename(world, "d/moved", "between");
+            rename(world, "between", "elsewhere");
+            delete(world, "d/current");
+        });
+
         let mut released = Vec::new();
         for row in &restored {
             match row {
-                Row::File(id, file) if file.provenance.fate != Fate::Purged => files.push(id.as_str()),
                 Row::Chunk(id, chunk) if !chunk.is_referenced() => released.push(id.as_str()),
                 Row::Policy(_, policy) => assert_eq!(policy.files, 2),
                 _ => {}
             }
         }
-        assert_eq!(files, ["d/kept", "d/moved"]);
+        assert_eq!(files_with_content(&restored), ["d/kept", "d/moved"]);
         assert_eq!(released, ["old", "own"]);
+    }
+
+    #[test]
+    fn equal_file_does_not_bring_a_purged_one_back() {
+        let mut world = World::with_nodes(["n1"]);
+        world.supervise();
+        // The original once had the name of a later copy.
+        put(&mut world, "copy", &["secret"]);
+        rename(&mut world, "copy", "original");
+        for name in ["copy", "moved copy", "replaced"] {
+            put(&mut world, name, &["secret"]);
+        }
+        put(&mut world, "wrong place", &["letter"]);
+
+        let restored = restore_after_purge(world, |world| {
+            rename(world, "moved copy", "bin");
+            for name in ["copy", "bin", "replaced", "wrong place"] {
+                delete(world, name);
+            }
+            world.advance(Millis::new(1));
+            put(world, "replaced", &["other"]);
+            put(world, "right place", &["letter"]);
+        });
+
+        assert_eq!(files_with_content(&restored), ["original"]);
+    }
+
+    #[test]
+    fn file_returns_if_it_has_the_purged_content_again() {
+        let mut world = World::with_nodes(["n1"]);
+        world.supervise();
+        put(&mut world, "file", &["content"]);
+        let restored = restore_after_purge(world, |world| {
+            delete(world, "file");
+            world.advance(Millis::new(1));
+            put(world, "file", &["content"]);
+        });
+        assert_eq!(files_with_content(&restored), ["file"]);
     }
 }
