@@ -8,8 +8,9 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use zephyrfs_fixtures::http::{FakeServer, Reaction};
+use zephyrfs_proto::coordinator::PurgeVersionsRequest;
 
-use crate::{ApiResponse, Client, ClientError, IdempotencyKey, Request, RetrySafety};
+use crate::{Api, ApiResponse, Client, ClientError, IdempotencyKey, Request, RetrySafety};
 
 const DONE: &str = r#"{"success":true}"#;
 const NO_LEADER: &str = r#"{"error":"unavailable","details":"no leader"}"#;
@@ -181,6 +182,16 @@ async fn unsafe_and_long_requests_are_not_overtaken() {
         assert_eq!(balancer.lines(), ["POST /api/v1/cluster/resize"]);
     };
     tokio::join!(check(post(RetrySafety::Unsafe)), check(long));
+}
+
+#[tokio::test]
+async fn purge_is_not_overtaken() {
+    stop_clock_during_stalls();
+    let balancer = FakeServer::start([Reaction::Hang, done()]);
+    let api = Api::new(client(&[balancer.url()]).into(), Duration::from_secs(4));
+    let request = PurgeVersionsRequest::default();
+    api.purge_versions(&request).await.unwrap_err();
+    assert_eq!(balancer.lines(), ["POST /api/v1/deleted-files/purge"]);
 }
 
 #[tokio::test]

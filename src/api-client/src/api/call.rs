@@ -70,6 +70,13 @@ impl<'r, T> ApiCall<'r, T> {
         self.map_request(|request| request.retry_for(time))
     }
 
+    /// Marks a write on which the coordinator works for a part of the timeout. If a second request
+    /// [overtook](crate::overtaking) it, each would do and report only some of the work.
+    pub(super) fn slow_on_purpose(self) -> Self {
+        let timeout = self.api.timeout;
+        self.retry_for(timeout)
+    }
+
     pub(super) fn map_request(mut self, change: impl FnOnce(Request<'r>) -> Request<'r>) -> Self {
         self.request = self.request.map(change);
         self

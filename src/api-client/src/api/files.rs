@@ -244,6 +244,7 @@ impl Api {
     /// Discards the content of all deleted and replaced versions of a file.
     pub fn purge_versions(&self, request: &PurgeVersionsRequest) -> ApiCall<'static, PurgeVersionsResponse> {
         self.post(&["deleted-files", "purge"], request, RetrySafety::Idempotent)
+            .slow_on_purpose()
     }
 
     /// Makes a deleted or replaced version current again.

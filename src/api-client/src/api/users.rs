@@ -31,6 +31,7 @@ impl Api {
             UserFiles::Delete => "delete",
         };
         self.call(Request::delete(["users", name], RetrySafety::Idempotent).query("files", files))
+            .slow_on_purpose()
     }
 
     /// Creates a credential for a user, as an operator. Like [`Self::create_token`], it is not retried.
