@@ -62,6 +62,8 @@ pub enum Cause {
     Locked,
     /// Clients cannot lock versions in this folder.
     NotLockable,
+    /// The coordinator knows no storage node with this id, not even an unregistered one.
+    NodeNotFound,
 }
 
 impl Cause {
@@ -112,6 +114,7 @@ impl Cause {
             "other folder key" => Some(Self::OtherFolderKey),
             "locked" => Some(Self::Locked),
             "not lockable" => Some(Self::NotLockable),
+            "node not found" => Some(Self::NodeNotFound),
             _ => None,
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::time::sleep;
+use zephyrfs_client::Cause;
 use zephyrfs_proto::rest::DrainRecord;
 use zephyrfs_server::{CommandSignals, StopSignal};
 
@@ -145,6 +146,8 @@ async fn poll(
         let wants_reasons = unchanged > 0 && unchanged % POLLS_PER_REASON == 0;
         let chunks = if wants_reasons { Some(MAX_REASONS) } else { None };
         let polled = session.api().drain_status(id, chunks).await;
+        let is_mistyped =
+            previous.is_none() && matches!(&polled, Err(error) if error.cause() == Some(Cause::NodeNotFound));
         match polled.map_err(CliError::from) {
             Ok(status) => {
                 if is_complete(&status) {
@@ -179,7 +182,7 @@ async fn poll(
                     reported = reasons;
                 }
             }
-            Err(CliError::NotFound(text)) => {
+            Err(CliError::NotFound(text)) if !is_mistyped => {
                 let id = display::escaped(id);
                 return Err(CliError::NotFound(format!(
                     "{id} was unregistered before its drain was complete: do not switch it off, its remaining chunks may \

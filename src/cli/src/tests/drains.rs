@@ -65,6 +65,19 @@ fn repeated_decommission_succeeds_only_if_the_drain_was_complete() {
 }
 
 #[test]
+fn wait_for_a_mistyped_node_raises_no_alarm() {
+    let unknown = Reaction::reply(
+        404,
+        r#"{"error":"node not found","details":"node typo is not registered"}"#,
+    );
+    let server = FakeServer::start([unknown.clone(), unknown]);
+    let output = run_against(&server, "table", "node decommission typo --wait");
+    assert_eq!(output.code, 3, "{output:?}");
+    assert!(output.messages.contains("typo is not registered"), "{output:?}");
+    assert!(!output.messages.contains("switch it off"), "{output:?}");
+}
+
+#[test]
 fn drain_without_progress_reports_each_reason_once() {
     let stuck = json!([{"chunk_id": "c1", "reason": "no node can take a copy: 2 x it is inactive"}]);
     let mut reactions = vec![Reaction::reply(200, DRAINING)];
