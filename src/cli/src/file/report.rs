@@ -218,7 +218,7 @@ fn render(summary: &Summary<'_>, wording: Wording, report: &Report) -> String {
     {
         let _ = write!(
             text,
-            "\nMade only {} of {} copies. Repair adds the rest when enough nodes are in service.",
+            "\nMade only {} of {} copies, because nodes are missing or slow. Repair adds the rest when it can.",
             count.made, count.wanted
         );
     }
