@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 
 use proptest::strategy::{Strategy as _, ValueTree as _};
 use proptest::test_runner::TestRunner;
-use zephyrfs_core::Command;
 use zephyrfs_core::command::{ChangePolicy, DeleteFile};
 use zephyrfs_core::engine::{Engine as _, EngineError};
 use zephyrfs_core::id::FileId;
+use zephyrfs_core::{Command, Proposal};
 use zephyrfs_fixtures::postgres::Server;
 use zephyrfs_testkit::conformance::sequences;
 
 use super::support::{
-    FAST_SETTINGS, MAX_WAIT, file, options, proposal, register_nodes, start_with, wait_until,
+    FAST_SETTINGS, MAX_WAIT, database, file, options, proposal, register_nodes, sql, start, start_with,
+    wait_until,
 };
 use super::unresponsive_server::all_operations;
 use crate::PostgresEngine;
@@ -262,4 +263,43 @@ async fn statements_read_few_rows_of_large_tables() {
         *rows > MAX_ROWS_READ && !ON_PURPOSE.iter().any(is_on_purpose)
     });
     assert!(read.is_empty(), "statements that read too many rows: {read:#?}");
+}
+
+/// Registers a file in `folder` that shares its chunk with the files of this number in all other folders.
+fn equal_file(folder: &str, number: u64) -> Proposal {
+    let mut registration = file(&number.to_string(), 1);
+    if let Command::RegisterFile(command) = &mut registration.command {
+        command.file = format!("{folder}/{number}").into();
+    }
+    registration
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test postgres"]
+async fn batch_does_not_look_up_each_file_for_each_shared_chunk() {
+    const DATABASE: &str = "sharer_lookups";
+    const FILES: u64 = 300;
+    let engine = start(&database(DATABASE), "one").await;
+    register_nodes(&engine).await;
+    for folder in ["original", "first copy", "second copy"] {
+        let files: Vec<_> = (0..FILES).map(|number| equal_file(folder, number)).collect();
+        for result in engine.execute_together(&files, MAX_WAIT).await.unwrap() {
+            result.unwrap();
+        }
+    }
+    engine.stop().await;
+    drop(engine);
+
+    // A connection publishes its statistics at the latest when it ends.
+    let others = "FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
+    let count = |query: &str| sql(DATABASE, query).parse::<u64>().unwrap();
+    wait_until("all connections have ended", || {
+        count(&format!("SELECT count(*) {others}")) == 0
+    })
+    .await;
+    let work = count(
+        "SELECT idx_scan + idx_tup_fetch + seq_tup_read FROM pg_stat_user_tables WHERE relname = 'chunk_sharers'",
+    );
+    assert_eq!(count("SELECT count(*) FROM chunk_sharers"), 2 * FILES);
+    assert!((FILES..30 * FILES).contains(&work), "{work} lookups and rows");
 }
