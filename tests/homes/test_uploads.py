@@ -19,17 +19,11 @@ def cluster(internet):
 
 
 def times_sent(line, size, upload):
-    """Returns the bytes on an uplink for each stored byte, in the best of three uploads.
-
-    A node or replica that waits seconds for a core looks slow, so the client rightly sends that chunk itself.
-    """
-    for _ in range(3):
-        before = line.sent_bytes
-        upload()
-        ratio = (line.sent_bytes - before) / size
-        print(f"{ratio:.2f} bytes for each stored byte")
-        if ratio < 1.2:
-            break
+    """Returns the bytes on an uplink for each stored byte."""
+    before = line.sent_bytes
+    upload()
+    ratio = (line.sent_bytes - before) / size
+    print(f"{ratio:.2f} bytes for each stored byte")
     return ratio
 
 
@@ -44,14 +38,10 @@ def test_uploads_cross_a_slow_uplink_once(internet, cluster):
     gateway = Gateway(cluster, ana.host)
     line = ana.host.site.line
     line.up_mbits = 15
-    photos = {}
-
-    def put_photos():
-        photos.update({f"{size}.jpg": os.urandom(size * MB) for size in (2, 3, 5)})
-        ana.put("ana/photos", photos, "--durability=3")
+    photos = {f"{size}.jpg": os.urandom(size * MB) for size in (2, 3, 5)}
 
     # Headers and probes add about 0.1. Sending only the smallest photo directly would add 0.4.
-    assert times_sent(line, 10 * MB, put_photos) < 1.2
+    assert times_sent(line, 10 * MB, lambda: ana.put("ana/photos", photos, "--durability=3")) < 1.2
     ana.assert_reads("ana/photos", photos)
     assert times_sent(line, 4 * MB, lambda: gateway.request("PUT", "ana/film", os.urandom(4 * MB))) < 1.2
 
@@ -63,12 +53,8 @@ def test_small_files_cross_a_slow_uplink_once(internet, cluster):
     line = ana.host.site.line
     line.up_mbits = 8
     notes = random_files(count=800, size=50_000)
-    before = line.sent_bytes
-    ana.put("notes", notes, "--durability=3")
-    ratio = (line.sent_bytes - before) / (40 * MB)
-    print(f"{ratio:.2f} bytes for each stored byte")
     # The first files go directly until the queue shows. Without forwarding, it is 3.2.
-    assert ratio < 1.3
+    assert times_sent(line, 40 * MB, lambda: ana.put("notes", notes, "--durability=3")) < 1.3
     ana.assert_reads("notes", notes)
 
 
