@@ -14,6 +14,7 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 
 BINARIES = Path(os.environ["BIN"])
+RELEASED = Path(os.environ["RELEASED_DIR"]) / "576ce602"
 MIB = 1 << 20
 TLS = ["--tls-cert=certs/gateway.crt", "--tls-key=certs/gateway.key"]
 

@@ -7,11 +7,14 @@ import re
 import shutil
 import ssl
 import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
 import requests
-from support import BINARIES, MIB, s3_client
+from botocore.exceptions import BotoCoreError, ClientError
+from support import BINARIES, MIB, RELEASED, s3_client
 
 from lib.launcher import Process, free_ports, wait_for
 
@@ -24,6 +27,7 @@ class Hub:
     def __init__(self, root, stack):
         self.root = root
         self.stack = stack
+        self.binaries = BINARIES
         [self.port] = free_ports(1)
         self.url = f"https://localhost:{self.port}"
         self.directory = root / "hub"
@@ -33,7 +37,7 @@ class Hub:
         self.setup = ["hub", "localhost", f"--port={self.port}", f"--dir={self.directory}", "--foreground"]
 
     def attempt(self, *arguments, program="coordinator", **options):
-        command = [BINARIES / program, *arguments]
+        command = [self.binaries / program, *arguments]
         return subprocess.run(
             command, cwd=self.root, env=self.environment, capture_output=True, text=True, timeout=180, **options
         )
@@ -49,7 +53,7 @@ class Hub:
         return done.stderr
 
     def spawn(self, name, program, *arguments, cwd=None):
-        command = [BINARIES / program, *arguments]
+        command = [self.binaries / program, *arguments]
         process = Process(command, self.root / f"{name}.log", cwd=cwd or self.root, env=self.environment)
         self.stack.callback(process.kill)
         return process
@@ -140,6 +144,48 @@ def test_one_port_serves_all_apis(hub):
         assert hub.request("GET", path).status_code == 401, path
     assert hub.request("GET", "/api/v1/nodes", token).ok
     assert "use https://" in requests.get(f"http://localhost:{hub.port}").text
+
+
+def test_hub_of_the_release_is_upgraded_and_rolled_back_under_writes(hub):
+    hub.binaries = RELEASED
+    hub.start()
+    nodes = hub.add_nodes()
+    token, kit = hub.new_token("ana"), hub.kit()
+    s3 = hub.s3(token)
+    s3.create_bucket(Bucket="ana")
+    stored = {}
+    stops = threading.Event()
+
+    def write():
+        while not stops.wait(0.05):
+            name, content = os.urandom(8).hex(), os.urandom(5_000)
+            # Writes fail while the hub is down.
+            with contextlib.suppress(BotoCoreError, ClientError):
+                s3.put_object(Bucket="ana", Key=name, Body=content)
+                stored[name] = content
+
+    def wait_for_more_files():
+        before = len(stored)
+        wait_for(lambda: len(stored) >= before + 3 or writer.done(), "more files")
+
+    with ThreadPoolExecutor() as pool, contextlib.ExitStack() as ending:
+        ending.callback(stops.set)
+        writer = pool.submit(write)
+        wait_for_more_files()
+        for binaries, is_killed in [(BINARIES, True), (RELEASED, True), (BINARIES, False), (RELEASED, False)]:
+            if is_killed:
+                hub.process.kill()
+            else:
+                hub.stop()
+            hub.binaries = binaries
+            hub.start()
+            wait_for_more_files()
+            assert hub.kit() == kit
+            for name, content in stored.copy().items():
+                assert s3.get_object(Bucket="ana", Key=name)["Body"].read() == content
+    writer.result()
+    for node in nodes:
+        node.require_running()
 
 
 def test_repeating_is_harmless_and_the_kit_stays_out_of_the_log(hub):

@@ -1,21 +1,19 @@
-"""A secure cluster of release 0.19 begins to encrypt, and an operator encrypts its files and versions in place."""
+"""A secure cluster of the current release begins to encrypt, and an operator encrypts its files and versions in place."""
 
 import datetime
 import os
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 import requests
 from initialized import initialized, marked
-from support import BINARIES, MIB, s3_client
+from support import BINARIES, MIB, RELEASED, s3_client
 
 from lib.deployment import deployed
 from lib.launcher import wait_for
 
-RELEASE_0_19 = Path(os.environ["RELEASED_DIR"]) / "9c97b323"
 QUICK_GARBAGE = ("coordinator.gc_grace=2s", "coordinator.keep_deleted=30d", "backup.node_interval=5s")
 
 
@@ -26,8 +24,8 @@ def now():
     return moment
 
 
-def test_upgraded_cluster_waits_for_old_callers_and_then_encrypts_everything():
-    with initialized(RELEASE_0_19) as cluster:
+def test_upgraded_cluster_begins_to_encrypt_and_then_encrypts_everything():
+    with initialized(RELEASED, "backup.recovery_key_file=") as cluster:
         old_gateway = cluster.add_gateway()
         user = cluster.new_user(old_gateway)
         cluster.command("policy", "set", user.folder, "--keep-deleted=1d")
@@ -45,39 +43,29 @@ def test_upgraded_cluster_waits_for_old_callers_and_then_encrypts_everything():
             return cluster.command("file", "show", user.folder + name)["file_info"]["file_hash"].startswith("enc1-k")
 
         marks, (first, second, third, later) = zip(*(marked(5_000) for _ in range(4)), strict=True)
-        assert put(RELEASE_0_19, "old", first).returncode == 0
+        assert put(RELEASED, "old", first).returncode == 0
         moment = now()
         user.put("old", second)
         link = user.share("old", unlisted=True)["path"]
 
-        cluster.coordinator.terminate()
-        cluster.coordinator.wait()
-        cluster.binaries = BINARIES
-        cluster.start_coordinator("cluster.upgrade_after=1s", *QUICK_GARBAGE)
-        wait_for(lambda: cluster.command("cluster", "status")["data_version"] == 17, "the data version")
-
-        def names_old_callers():
-            assert get(RELEASE_0_19, "old").stdout == user.content("old") == second
-            return cluster.problems().get("old_clients", "").count("0.19") >= 2
-
-        wait_for(names_old_callers, "the old callers in the status", 60)
-        assert put(BINARIES, "waiting", third).returncode == 0
-        assert not is_encrypted("waiting")
-        assert get(RELEASE_0_19, "waiting").stdout == third
+        assert put(BINARIES, "plain", third).returncode == 0
+        assert not is_encrypted("plain")
         with pytest.raises(SystemExit, match="does not encrypt"):
             cluster.command("key", "rotate")
 
-        cluster.command("key", "begin")
-        assert put(BINARIES, "new", later).returncode == 0
+        # With its recovery key, the release begins to wait for a week.
+        for binaries in (RELEASED, BINARIES):
+            cluster.coordinator.terminate()
+            cluster.coordinator.wait()
+            cluster.binaries = binaries
+            cluster.start_coordinator(*QUICK_GARBAGE)
+            if binaries == RELEASED:
+                wait_for(lambda: "encryption_waits" in cluster.problems(), "the wait of the release", 60)
+
+        wait_for(lambda: put(RELEASED, "new", later).returncode == 0, "the nodes")
         assert is_encrypted("new")
-        refused = put(RELEASE_0_19, "refused", later)
-        assert refused.returncode != 0
-        assert b"upgrade" in refused.stderr.lower(), refused.stderr
-        through_gateway = user.file("PUT", "refused", data=later)
-        assert 400 <= through_gateway.status_code < 500
-        assert "upgrade" in through_gateway.text.lower()
-        assert get(RELEASE_0_19, "new").returncode != 0
-        assert get(RELEASE_0_19, "old").stdout == second
+        assert get(BINARIES, "new").stdout == user.content("new") == later
+        assert get(RELEASED, "old").stdout == second
 
         wait_for(lambda: "2 files" in cluster.problems().get("plain_content", ""), "the plain content", 60)
         assert "1 earlier version" in cluster.problems()["plain_content"]

@@ -51,7 +51,7 @@ def forget_recovery_key(replica_directory):
 class Cluster:
     """One replica on each host. `addresses_of` gives the addresses that a replica's name resolves to.
 
-    With `encrypts=False`, the replicas do not use their recovery key. Clients of 0.19 need that.
+    With `encrypts=False`, the replicas do not use their recovery key.
     """
 
     def __init__(

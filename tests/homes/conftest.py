@@ -39,7 +39,7 @@ def cluster(internet):
 
 @pytest.fixture
 def plain_cluster(internet):
-    """Like `cluster`, but it does not encrypt, so it accepts clients of 0.19."""
+    """Like `cluster`, but it does not encrypt."""
     return Cluster(Server(internet, "server"), encrypts=False)
 
 

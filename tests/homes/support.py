@@ -9,7 +9,7 @@ if "HOMES_SCRATCH" not in os.environ:
 
 SCRATCH = Path(os.environ["HOMES_SCRATCH"])
 BINARIES = Path(os.environ["BIN"])
-RELEASE_0_19 = Path(os.environ["RELEASED_DIR"]) / "9c97b323"
+RELEASED = Path(os.environ["RELEASED_DIR"]) / "576ce602"
 
 # Seconds for any one step. Only a failing test waits this long.
 TIMEOUT = 240

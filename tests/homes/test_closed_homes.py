@@ -22,7 +22,7 @@ from programs import (
     wait_for_relays,
     wait_for_three_copies,
 )
-from support import RELEASE_0_19, TIMEOUT, random_files, wait_for
+from support import RELEASED, TIMEOUT, random_files, wait_for
 
 BYTES_FROM_NODES = 'relay_bytes_total{direction="from_node"}'
 
@@ -75,11 +75,10 @@ def test_closed_homes_store_repair_drain_and_read_while_a_relay_is_down(internet
     ana.assert_reads("notes", notes)
 
 
-def test_released_client_uses_a_sole_relay_and_status_depends_on_it(internet, plain_cluster):
-    cluster = plain_cluster
+def test_released_client_uses_a_sole_relay_and_status_depends_on_it(internet, cluster):
     relay = Gateway(cluster, cluster.host, "relay")
     relayed_volunteers(cluster, "ben", "cat", "dan")
-    ana = User(cluster, at_home(internet, "ana"), RELEASE_0_19)
+    ana = User(cluster, at_home(internet, "ana"), RELEASED)
     photos = random_files()
     ana.put("photos", photos, "--durability=3")
     ana.assert_reads("photos", photos)

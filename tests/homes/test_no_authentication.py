@@ -5,7 +5,7 @@ import signal
 
 import pytest
 from network import Home, Host, Server, at_home
-from support import BINARIES, RELEASE_0_19, wait_for
+from support import BINARIES, RELEASED, wait_for
 
 FAST = {"SHUTDOWN_DELAY": "0s"}
 REFUSED = "auth.trusted_networks"
@@ -81,7 +81,7 @@ def test_own_subnet_counts_as_private(internet):
 def test_upgrade_keeps_registered_nodes_admitted(internet):
     server, rented, stranger = (Server(internet, name) for name in ("server", "rented", "stranger"))
     behind_nat = at_home(internet, "home")
-    released = start_coordinator(server, binaries=RELEASE_0_19)
+    released = start_coordinator(server, binaries=RELEASED)
     name = internet.register_name("rented", [rented.ip])
     for store in (
         start_store(rented, server.ip, "--id=store-1", f"--advertise={name}:9000", "--heartbeat=1s"),

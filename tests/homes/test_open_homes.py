@@ -4,7 +4,7 @@ import pytest
 from cluster import Cluster
 from network import Home, Host, Server, at_home
 from programs import NODE_PORT, Gateway, User, join, open_volunteers, wait_for_three_copies
-from support import RELEASE_0_19, random_files, wait_for
+from support import RELEASED, random_files, wait_for
 
 
 def test_laptop_without_hairpin_nat_reads_from_its_lan(cluster):
@@ -62,7 +62,7 @@ def test_client_without_ipv6_reads_from_dual_stack_nodes(internet):
     cluster.wait_until_two_nodes_may_fail()
     office = at_home(internet, "office")
     User(cluster, office).assert_reads("photos", photos)
-    User(cluster, office, RELEASE_0_19).assert_reads("photos", photos)
+    User(cluster, office, RELEASED).assert_reads("photos", photos)
 
 
 @pytest.mark.parametrize("silently", [False, True], ids=["reset", "silent"])

@@ -6,7 +6,7 @@ import time
 
 from network import Host, Server, at_home
 from programs import NODE_PORT, REACHED_DIRECTLY, Node, User, open_volunteers
-from support import BINARIES, RELEASE_0_19, random_files, wait_for
+from support import BINARIES, RELEASED, random_files, wait_for
 
 
 def volunteer_with(cluster, name, *options):
@@ -56,12 +56,11 @@ def test_limits_apply_to_the_line_but_not_to_the_lan(internet, cluster):
     assert status(ben)["month"]["sent"] - counted < 500_000
 
 
-def test_released_client_leaves_a_node_that_is_short_of_traffic(internet, plain_cluster):
-    cluster = plain_cluster
+def test_released_client_leaves_a_node_that_is_short_of_traffic(internet, cluster):
     open_volunteers(cluster, "cat", "dan")
     ben = volunteer_with(cluster, "ben", "--monthly-traffic=10MB")
     files = random_files(count=8, size=300_000)
-    ana = User(cluster, Server(internet, "ana"), RELEASE_0_19)
+    ana = User(cluster, Server(internet, "ana"), RELEASED)
     ana.put("files", files, "--durability=3")
     ana.put("large", random_files(count=1, size=7_000_000))
     wait_for(lambda: status(ben)["allowance"], lambda allowance: allowance != "available")

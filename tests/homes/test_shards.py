@@ -3,7 +3,7 @@
 from cluster import Cluster
 from network import Server, at_home
 from programs import RELAY_PORT, Gateway, User, open_volunteers, relayed_volunteers, sent_by
-from support import RELEASE_0_19, random_files, wait_for
+from support import RELEASED, random_files, wait_for
 
 FILES = 4
 FILE_SIZE = 1_000_000
@@ -37,7 +37,7 @@ def test_conversion_costs_what_its_dry_run_says_and_all_clients_read_through_a_r
     conversion = cost_of(convert)
     cluster.wait_until_two_nodes_may_fail()
     current = cost_of(lambda: ana.assert_reads("videos", files))
-    released = cost_of(lambda: User(cluster, ana.host, RELEASE_0_19).assert_reads("videos", files))
+    released = cost_of(lambda: User(cluster, ana.host, RELEASED).assert_reads("videos", files))
     print(f"sent per byte: conversion {conversion:.2f} of {foreseen:.2f}, read {current:.2f}, released {released:.2f}")
     assert conversion < foreseen * 1.3
     assert current < 1.5

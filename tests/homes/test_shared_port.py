@@ -1,4 +1,4 @@
-"""Relays that choose a node by the TLS server name, and the programs of 0.19, which send none."""
+"""Relays that choose a node by the TLS server name."""
 
 from network import Server, at_home
 from programs import (
@@ -11,7 +11,7 @@ from programs import (
     wait_for_relays,
     wait_for_three_copies,
 )
-from support import RELEASE_0_19, random_files, wait_for
+from support import RELEASED, random_files, wait_for
 
 
 def test_nodes_behind_one_port_are_separate_machines_that_store_repair_and_drain(internet, cluster):
@@ -36,17 +36,16 @@ def test_nodes_behind_one_port_are_separate_machines_that_store_repair_and_drain
     ana.assert_reads("photos", photos)
 
 
-def test_programs_of_0_19_keep_working_when_their_relay_is_upgraded(internet, plain_cluster):
-    cluster = plain_cluster
-    relay = Gateway(cluster, cluster.host, "relay", binaries=RELEASE_0_19)
-    old = [Node(cluster, at_home(internet, name), binaries=RELEASE_0_19) for name in ("ben", "cat")]
+def test_released_programs_keep_working_when_their_relay_is_upgraded(internet, cluster):
+    relay = Gateway(cluster, cluster.host, "relay", binaries=RELEASED)
+    old = [Node(cluster, at_home(internet, name), binaries=RELEASED) for name in ("ben", "cat")]
     nodes = [*old, *relayed_volunteers(cluster, "dan")]
     for node in old:
         node.process.wait_for_log(REACHED_BY_RELAY)
     wait_for_relays(nodes, 1)
     addresses = [node.addresses("relay") for node in nodes]
-    users = [User(cluster, at_home(internet, "old"), RELEASE_0_19), User(cluster, at_home(internet, "new"))]
-    gateway = Gateway(cluster, Server(internet, "gateway"), binaries=RELEASE_0_19)
+    users = [User(cluster, at_home(internet, "old"), RELEASED), User(cluster, at_home(internet, "new"))]
+    gateway = Gateway(cluster, Server(internet, "gateway"), binaries=RELEASED)
     photos = random_files()
     users[1].put("before", photos, "--durability=3")
 
@@ -61,10 +60,3 @@ def test_programs_of_0_19_keep_working_when_their_relay_is_upgraded(internet, pl
     gateway.request("PUT", "note", b"hello")
     assert gateway.request("GET", "note") == b"hello"
     assert gateway.request("GET", "before/file-0") == photos["file-0"]
-
-
-def test_node_of_0_19_is_told_to_upgrade_if_the_relay_has_only_the_shared_port(internet, cluster):
-    Gateway(cluster, cluster.host, "relay", "--relay-ports=none")
-    ben = Node(cluster, at_home(internet, "ben"), binaries=RELEASE_0_19)
-    ben.process.wait_for_log("upgrade this node")
-    assert ben.addresses("relay") == []

@@ -1,5 +1,6 @@
 //! Bodies of the requests with which a small transfer needs few round trips.
 
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -8,20 +9,21 @@ use crate::coordinator::{
     BeginUploadsResponse, ChunkOnNode, FileRecord, IssueTicketsResponse, NewUpload, UploadLimits, WriteRules,
 };
 
-/// An upload that begins only if its checks pass.
+/// An upload that begins only if its rules permit it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[schema(examples(json!({
     "upload": {"file_id": "notes/empty.txt", "file_name": "empty.txt", "file_size": 0, "file_hash": "abc"},
-    "checks": {"has_free_name": true},
+    "rules": {"names": "paths"},
 })))]
 pub struct BeginCheckedUploadRequest {
     pub upload: NewUpload,
     /// Nodes that the client cannot use. Others take their place.
     #[serde(default)]
     pub avoid_nodes: Vec<String>,
-    #[serde(default)]
-    pub checks: UploadChecks,
-    /// They take the place of `checks`, and a violation is an error.
+    /// Ignored beside `rules`, because release 0.20 sends both. Refused without them.
+    #[serde(default, skip_serializing)]
+    pub checks: Option<IgnoredAny>,
+    /// A violation is an error.
     #[serde(default)]
     pub rules: Option<WriteRules>,
     /// With `rules`: the hash that the file must have. If empty, it must not exist.
@@ -35,22 +37,6 @@ pub struct BeginCheckedUploadRequest {
     pub may_defer: bool,
 }
 
-/// What a client would otherwise look up before an upload. A check that the coordinator does not know is an error.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct UploadChecks {
-    /// No file has the name of one of its folders, and no folder has its name.
-    pub has_free_name: bool,
-    /// No file has its id.
-    pub is_new: bool,
-    /// No encrypted file has its id.
-    pub spares_encrypted: bool,
-    /// The id of some entry starts with this text.
-    pub used_prefix: Option<String>,
-    /// The first 32 files in its folder, or in the nearest one around it that has any, need only the keys with these ids.
-    pub known_keys: Option<Vec<String>>,
-}
-
 impl WriteRules {
     /// The value of `names` for an id that the user has spelled out.
     pub const LITERAL: &str = "literal";
@@ -58,22 +44,17 @@ impl WriteRules {
     pub const PATHS: &str = "paths";
     /// The value for the gateway's HTTP API and file manager.
     pub const BROWSER: &str = "browser";
-}
 
-impl UploadChecks {
     /// Number of files that show whether a folder is encrypted. A single upload must not read a large folder.
     pub const KEY_SAMPLE: usize = 32;
 }
 
-/// The result of an upload's checks, and of its begin.
+/// The limits of an upload, and the result of its begin.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BeginCheckedUploadResponse {
     /// The limits for this file.
     pub limits: UploadLimits,
-    /// The check that has not passed, or `limits`. Nothing was begun then. Null if all have passed.
-    #[schema(required)]
-    pub failed_check: Option<String>,
-    /// Null unless all checks have passed.
+    /// Null with `without_begin`.
     #[schema(required)]
     pub begun: Option<BeginUploadsResponse>,
     /// Tickets to write the first chunks. Null if none are needed, or if the client must ask for them.

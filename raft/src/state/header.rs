@@ -98,7 +98,7 @@ impl Header {
         let found: u32 = decode(Table::Meta, &format)?;
         let program = tables.get(Table::Meta, PROGRAM_KEY)?;
         let program = program.map(|program| String::from_utf8_lossy(&program).into_owned());
-        StoreError::check_format(path, found, FIRST_FORMAT..=format_of(Version::NEWEST), program)?;
+        StoreError::check_format(path, found, FIRST_FORMAT..=format_of(NEWEST_OPENED), program)?;
         let header = tables
             .get(Table::Meta, HEADER_KEY)?
             .ok_or_else(|| StoreError::corrupt(Table::Meta.name(), "the header is missing"))?;
@@ -142,6 +142,13 @@ impl Header {
         Ok(())
     }
 }
+
+/// The simulations of an upgrade reopen their state at the next version, even before a change has introduced it.
+const NEWEST_OPENED: Version = if cfg!(test) {
+    Version(Version::OLDEST_SERVED.0 + 1)
+} else {
+    Version::NEWEST
+};
 
 const fn format_of(version: Version) -> u32 {
     FIRST_FORMAT + version.0 - Version::FIRST.0

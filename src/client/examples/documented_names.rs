@@ -1,4 +1,4 @@
-//! Uses each name that the manual of 0.19 shows. It is only compiled. If that fails, fix the SDK, and not this program.
+//! Uses each name that the manual of 0.20 shows. It is only compiled. If that fails, fix the SDK, and not this program.
 
 use std::error::Error;
 use std::path::Path;
@@ -15,7 +15,9 @@ use zephyrfs_client::{
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn files(files: Files) -> Result<(), TransferError> {
-    let files = files.with_encryption(Vec::new());
+    let files = files
+        .with_encryption(Vec::new())
+        .with_forwarding(zephyrfs_client::Forwarding::default());
     files
         .put_bytes("a", "hello".into(), &PutOptions::default())
         .await?;
@@ -41,6 +43,11 @@ async fn routes(client: Client) -> Result<(), ApiError> {
 }
 
 fn is_temporary(error: &ApiError) -> bool {
+    if matches!(error, ClientError::CoordinatorTooOld { .. })
+        || error.status().is_some_and(|status| status == 404)
+    {
+        return false;
+    }
     error.cause() == Some(Cause::Overloaded) || matches!(error, ClientError::Unavailable { .. })
 }
 

@@ -34,7 +34,6 @@ pub use crate::put::chunker::{MAX_BODY_FILE, Schedule};
 pub use crate::put::renewal::renewal_interval;
 pub use crate::put::stream::{
     Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamTarget, StreamWriter,
-    version_field,
 };
 pub use crate::put::writer::MAX_SMALL_FILE;
 use crate::report::Outcome;

@@ -79,7 +79,7 @@ impl UpgradeStep {
         let is_too_old = |newest| newest < Version::OLDEST_SERVED;
         if let Some(names) = names(&|replica| replica.newest.is_some_and(is_too_old)) {
             return Self::Wait(format!(
-                "a release before 0.19 runs on {names}; it cannot work together with this one, so stop it and start this \
+                "a release before 0.20 runs on {names}; it cannot work together with this one, so stop it and start this \
                  release there"
             ));
         }
@@ -227,9 +227,9 @@ mod tests {
 
     fn step(replicas: &[ReplicaVersion<'_>], supported_for: Duration) -> UpgradeStep {
         let mut common = CommonVersion::default();
-        common.update(Version(16), replicas, ());
+        common.update(Version(17), replicas, ());
         let common = common.get().map(|(version, ())| (version, supported_for));
-        UpgradeStep::next(Version(16), Version(18), replicas, common, HOUR)
+        UpgradeStep::next(Version(17), Version(19), replicas, common, HOUR)
     }
 
     fn reason(step: UpgradeStep) -> String {
@@ -241,21 +241,21 @@ mod tests {
 
     #[test]
     fn version_rises_to_the_newest_one_of_all_replicas_after_the_delay() {
-        let all = replicas([Some(18), Some(17), Some(18)]);
-        assert_eq!(step(&all, HOUR), UpgradeStep::RaiseTo(Version(17)));
+        let all = replicas([Some(19), Some(18), Some(19)]);
+        assert_eq!(step(&all, HOUR), UpgradeStep::RaiseTo(Version(18)));
         let waiting = reason(step(&all, HOUR / 2));
-        assert!(waiting.contains("upgrades to 17 in 30 min"), "{waiting}");
-        let done = UpgradeStep::next(Version(18), Version(18), &all, None, HOUR);
+        assert!(waiting.contains("upgrades to 18 in 30 min"), "{waiting}");
+        let done = UpgradeStep::next(Version(19), Version(19), &all, None, HOUR);
         assert_eq!(done, UpgradeStep::Done);
     }
 
     #[test]
     fn old_unknown_and_silent_replicas_hold_the_version_back() {
-        let old = reason(step(&replicas([Some(18), Some(16), Some(16)]), HOUR));
+        let old = reason(step(&replicas([Some(19), Some(17), Some(17)]), HOUR));
         assert_eq!(old, "start the new program on b, c too");
-        let unknown = reason(step(&replicas([Some(18), None, Some(18)]), HOUR));
+        let unknown = reason(step(&replicas([Some(19), None, Some(19)]), HOUR));
         assert_eq!(unknown, "waiting for a response from b");
-        let mut silent = replicas([Some(18); 3]);
+        let mut silent = replicas([Some(19); 3]);
         silent[2].is_recent = false;
         assert_eq!(reason(step(&silent, HOUR)), "waiting for a response from c");
     }
@@ -264,17 +264,17 @@ mod tests {
     fn time_restarts_when_a_replica_returns_with_another_program() {
         let mut common = CommonVersion::default();
         let mut update = |newest, now: u32| {
-            common.update(Version(16), &replicas(newest), now);
+            common.update(Version(17), &replicas(newest), now);
             common.get()
         };
-        assert_eq!(update([Some(17); 3], 10), Some((Version(17), 10)));
+        assert_eq!(update([Some(18); 3], 10), Some((Version(18), 10)));
         assert_eq!(
-            update([Some(17), Some(18), Some(17)], 20),
-            Some((Version(17), 10))
+            update([Some(18), Some(19), Some(18)], 20),
+            Some((Version(18), 10))
         );
-        assert_eq!(update([Some(17), Some(16), Some(17)], 30), None);
-        assert_eq!(update([Some(17); 3], 40), Some((Version(17), 40)));
-        assert_eq!(update([Some(18); 3], 50), Some((Version(18), 50)));
+        assert_eq!(update([Some(18), Some(17), Some(18)], 30), None);
+        assert_eq!(update([Some(18); 3], 40), Some((Version(18), 40)));
+        assert_eq!(update([Some(19); 3], 50), Some((Version(19), 50)));
     }
 
     #[test]
@@ -284,10 +284,10 @@ mod tests {
             UpgradeStep::next(Version(5), Version(17), &replicas(newest), common, HOUR)
         };
         assert_eq!(step([Some(17); 3]), UpgradeStep::RaiseTo(Version(17)));
-        let waiting = step([Some(17), Some(15), Some(16)]);
+        let waiting = step([Some(17), Some(16), Some(17)]);
         let gate = super::UpgradeGate::default();
         let refusal = waiting.describe(Version(5), &gate).refusal().unwrap();
-        assert!(refusal.contains("a release before 0.19 runs on b;"), "{refusal}");
+        assert!(refusal.contains("a release before 0.20 runs on b;"), "{refusal}");
         assert_eq!(
             UpgradeStep::Done
                 .describe(Version::OLDEST_SERVED, &gate)

@@ -10,15 +10,8 @@ use super::current_release;
 /// Facts such as `man-pages --help` or `--scrub default: 14d`.
 type Facts = BTreeSet<String>;
 
-/// Defaults that have changed on purpose. The changelog names them: certificates no longer expire by themselves.
-const CHANGED: [&str; 6] = [
-    "cert ca --valid-for default: 3650d",
-    "cert client --valid-for default: 365d",
-    "cert gateway --valid-for default: 365d",
-    "cert node --valid-for default: 365d",
-    "cert node-ca --valid-for default: 3650d",
-    "cert replica --valid-for default: 365d",
-];
+/// Defaults that have changed on purpose. The changelog must name them.
+const CHANGED: [&str; 0] = [];
 
 /// The content of one command's help.
 #[derive(Debug, Default)]

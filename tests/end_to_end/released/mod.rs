@@ -1,6 +1,6 @@
 //! Today's program opens everything that released programs stored, and gives the same answers as they did.
 //!
-//! `released/N` contains data of the release with data version N. Apart from those of [`replay`], all of its files have the
+//! `released/N` contains data of the release with data version N. Apart from those of [`replay`] and [`secure`], all of its files have the
 //! same rows, of every kind. Their times are 75 years ahead, so nothing in them expires.
 
 mod commands;
@@ -8,6 +8,7 @@ mod flags;
 mod record;
 mod release;
 mod replay;
+mod secure;
 mod upgrade;
 
 use std::path::{Path, PathBuf};

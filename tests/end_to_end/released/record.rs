@@ -326,8 +326,12 @@ async fn record_database(export: &Path, target: &Path) {
     lease("clock_timestamp()").unwrap();
     assert_eq!(Rows::exported(("DATABASE_URL", &url)).await, rows);
 
+    dump_database(&server, &url, target);
+}
+
+pub(super) fn dump_database(server: &PostgresServer, url: &str, target: &Path) {
     let mut dump = Command::new(server.programs().join("pg_dump"));
-    dump.args(["--no-owner", "-d", &url]).stdout(Stdio::piped());
+    dump.args(["--no-owner", "-d", url]).stdout(Stdio::piped());
     let dump = String::from_utf8(dump.output().unwrap().stdout).unwrap();
     // Older versions of psql do not know these commands.
     let lines = dump

@@ -228,7 +228,7 @@ impl Release {
 }
 
 /// Removes fields that the answer of the release does not have because they were added later.
-fn remove_added_fields(current: &mut Value, released: &Value) {
+pub(super) fn remove_added_fields(current: &mut Value, released: &Value) {
     match current {
         Value::Object(fields) => {
             fields.retain(|key, _| !ADDED_FIELDS.contains(&key.as_str()) || released.get(key).is_some());

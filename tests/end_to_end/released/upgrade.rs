@@ -9,17 +9,19 @@ use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_tests::{
-    ClusterOptions, PostgresServer, TestCluster, TestGateway, TestNode, TestStore, binary, run_to_end, until,
-    until_ok,
+    ClusterOptions, PostgresServer, ReservedPorts, Rest, TestCluster, TestGateway, TestNode, TestStore,
+    binary, run_to_end, until, until_ok,
 };
 
 use super::release::{Release, assert_accepts_writes, start};
-use super::{current_release, recorded_releases};
+use super::{RELEASED_VERSIONS, current_release, recorded_releases};
 use crate::backups::list;
 
 /// Data versions of the current release and of this program.
 const RELEASED_VERSION: u32 = Version::OLDEST_SERVED.0;
 const NEWEST_VERSION: u32 = Version::NEWEST.0;
+/// False from a release until the first change of stored data. Meanwhile, a rollback is always possible.
+const VERSION_RISES: bool = NEWEST_VERSION != RELEASED_VERSION;
 
 /// Returns the content of a file, which follows from its id.
 fn content_of(id: &str) -> String {
@@ -156,7 +158,8 @@ async fn assert_network_upgrades(database: Option<String>, empty: (&str, &str)) 
     writer.until_more_files().await;
 
     roll(&mut cluster, &writer, None, &[]).await;
-    until_version(&cluster, RELEASED_VERSION, "you can roll back").await;
+    let reason = if VERSION_RISES { "you can roll back" } else { "" };
+    until_version(&cluster, RELEASED_VERSION, reason).await;
     roll(&mut cluster, &writer, Some(&old), &[]).await;
     roll(&mut cluster, &writer, None, &["cluster.upgrade_after=1s"]).await;
     until_version(&cluster, NEWEST_VERSION, "").await;
@@ -177,17 +180,19 @@ async fn assert_network_upgrades(database: Option<String>, empty: (&str, &str)) 
         assert_eq!(store.stop().await, Some(0));
     }
 
-    assert_release_refuses_the_data(&mut cluster, &old).await;
-    assert_backup_rolls_back(&cluster, &release, empty, &files[..3]).await;
+    assert_release_opens_only_its_version(&mut cluster, &old).await;
+    if VERSION_RISES {
+        assert_backup_rolls_back(&cluster, &release, empty, &files[..3]).await;
+    }
     cluster.end().await;
 }
 
-async fn assert_release_refuses_the_data(cluster: &mut TestCluster, old: &Path) {
+async fn assert_release_opens_only_its_version(cluster: &mut TestCluster, old: &Path) {
     let replica = cluster.replica_mut("c");
     assert_eq!(replica.stop().await, Some(0));
     let directory = TempDir::new().unwrap();
     let dump = directory.path().join("dump");
-    for (program, succeeds) in [(Some(old), false), (None, true)] {
+    for (program, succeeds) in [(Some(old), !VERSION_RISES), (None, true)] {
         replica.set_program(program, &[]);
         let exported = replica.command(&["export", dump.to_str().unwrap()]).await;
         assert_eq!(exported.code == Some(0), succeeds, "{exported:?}");
@@ -247,21 +252,17 @@ async fn network_of_the_release_is_upgraded_and_rolled_back_under_writes_on_post
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test upgrade"]
-async fn release_opens_its_log_after_this_program_has_converted_it() {
+async fn release_opens_its_log_after_this_program_was_killed() {
     let release = current_release();
     let recorded = recorded_releases().last().unwrap();
     let data = TempDir::new().unwrap();
     let location = ("DATA_PATH", data.path().to_str().unwrap());
-    // The release moves its log to a journal only after its first start.
     import_with_release(&release, recorded.read("export.dump").path(), location).await;
-    let database = data.path().join("coordinator.log.db");
-    assert!(database.exists());
 
     let mut node = start(data.path()).await;
     recorded.assert_same_answers(&node.rest()).await;
     assert_accepts_writes(&node).await;
     node.kill().await;
-    assert!(!database.exists());
 
     let mut node = TestNode::start_program(&release.program(), &[location]).await;
     assert_eq!(node.rest().get("/api/v1/files/added").await.status, 200);
@@ -304,25 +305,48 @@ async fn upgrade_goes_on_without_a_backup_only_on_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn upgrade_waits_for_its_backup_and_says_so() {
-    let root = recorded_releases().last().unwrap().unpack("stopped.tar");
+    let releases = RELEASED_VERSIONS.into_iter().zip(recorded_releases());
+    let (old_version, release) = releases
+        .filter(|(version, _)| *version < NEWEST_VERSION)
+        .last()
+        .unwrap();
+    let root = release.unpack("stopped.tar");
     let [data, location] = ["data", "backups"].map(|name| root.path().join(name));
     std::fs::write(&location, "not a directory").unwrap();
+    let ports = ReservedPorts::acquire();
+    let [port] = ports.first().map(|port: u16| port.to_string());
     let variables = [
         ("DATA_PATH", data.to_str().unwrap()),
         ("BACKUP_LOCATION", location.to_str().unwrap()),
+        ("HTTP_PORT", &port),
     ];
-    let node = TestNode::start_with(&variables, &["--set=cluster.upgrade_after=0s"]).await;
-    let version = async || node.rest().get("/api/v1/cluster").await.body["data_version"].take();
+    let rest = Rest::without_timeout(format!("http://127.0.0.1:{port}"));
+    let cluster = async || Some(rest.send("GET", "/api/v1/cluster", None).await.ok()?.body);
     let is_reported = async || {
-        let status = run_to_end("coordinator", &["status", "--endpoint", node.rest().base()], &[]).await;
+        let status = run_to_end("coordinator", &["status", "--endpoint", rest.base()], &[]).await;
         status.stdout.contains("no_upgrade_backup")
     };
-    until("the status shows it", async || is_reported().await.then_some(())).await;
-    assert_ne!(version().await, NEWEST_VERSION);
+    let repair_location = async {
+        let waiting = until("the cluster names the failure", async || {
+            let cluster = cluster().await?;
+            cluster["upgrade"]
+                .as_str()?
+                .contains("which fails")
+                .then_some(cluster)
+        })
+        .await;
+        assert_eq!(waiting["data_version"], old_version);
+        // With older data, the replica is not ready, and has no list of problems.
+        if old_version == RELEASED_VERSION {
+            until("the status shows it", async || is_reported().await.then_some(())).await;
+        }
+        std::fs::remove_file(&location).unwrap();
+    };
+    let start = TestNode::start_with(&variables, &["--set=cluster.upgrade_after=0s"]);
+    let (_node, ()) = tokio::join!(start, repair_location);
 
-    std::fs::remove_file(&location).unwrap();
     until("the version has risen", async || {
-        (version().await == NEWEST_VERSION && !is_reported().await).then_some(())
+        (cluster().await?["data_version"] == NEWEST_VERSION && !is_reported().await).then_some(())
     })
     .await;
     assert_eq!(list(&variables).await[0]["is_before_upgrade"], true);

@@ -4,9 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
-use tempfile::TempDir;
-use zephyrfs_core::encoding::Version;
-use zephyrfs_tests::{TestAuthority, TestNode, binary, until};
+use zephyrfs_tests::{TestNode, until};
 
 use super::network::{Network, file, hash};
 use crate::released::current_release;
@@ -60,15 +58,14 @@ async fn file_on_a_node_without_tickets_is_not_healthy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "scripts/test upgrade"]
-async fn released_token_is_named_if_it_covers_a_neighbour() {
-    let mut coordinator = TestNode::start_program(&current_release().binary("coordinator"), &[]).await;
+async fn raw_token_is_named_if_it_covers_a_neighbour() {
+    let mut coordinator = TestNode::start().await;
     let create_token = async |coordinator: &TestNode, name: &str, prefix: &str| {
         let token = json!({"name": name, "role": "client", "prefixes": [prefix]});
         let created = coordinator.rest().post("/api/v1/tokens", &token).await;
         assert!(created.body["token"].is_string(), "{}", created.body);
     };
-    for (name, prefix) in [("wide", "ana"), ("folder", "ana/"), ("alone", "ben")] {
+    for (name, prefix) in [("wide", "ana*"), ("folder", "ana/"), ("alone", "ben*")] {
         create_token(&coordinator, name, prefix).await;
     }
     for id in ["ana/diary", "anabel/diary", "ben/diary"] {
@@ -77,7 +74,9 @@ async fn released_token_is_named_if_it_covers_a_neighbour() {
         assert_eq!(registered.status, 201, "{}", registered.body);
     }
 
-    coordinator.replace_program(&binary("coordinator"), &[]).await;
+    // The first search follows a start.
+    coordinator.stop().await;
+    coordinator.start_again().await;
     let problem = until("the status names the token", async || {
         let status = coordinator.rest().get("/api/v1/repair").await.body;
         let mut problems = status["problems"].as_array()?.iter();
@@ -89,70 +88,6 @@ async fn released_token_is_named_if_it_covers_a_neighbour() {
     assert_eq!(problem["count"], 1, "{problem}");
     assert!(problem.to_string().contains("of wide for ana*"), "{problem}");
     coordinator.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "scripts/test upgrade"]
-async fn node_without_tickets_keeps_the_rollback_possible() {
-    let release = current_release();
-    let authority = TestAuthority::new();
-    authority.issue("server", "replica");
-    authority.issue("operator", "operator");
-    let [certificate, key, ca] =
-        ["server.crt", "server.key", "ca.crt"].map(|name| authority.path(name).display().to_string());
-    let environment = [
-        ("TLS_MODE", "required"),
-        ("AUTH_MODE", "enforce"),
-        ("TLS_CERT_FILE", &certificate),
-        ("TLS_KEY_FILE", &key),
-        ("TLS_CA_FILE", &ca),
-    ];
-    let mut network = Network {
-        coordinator: TestNode::start_program(&release.binary("coordinator"), &environment).await,
-        authority,
-        stores: Vec::new(),
-        local: TempDir::new().unwrap(),
-    };
-    let port = TcpListener::bind("127.0.0.1:0").unwrap();
-    register(&network, &port, &json!({"chunks-http": "1"})).await;
-
-    let at_once = ["--set", "cluster.upgrade_after=0s"];
-    network
-        .coordinator
-        .replace_program(&binary("coordinator"), &at_once)
-        .await;
-    until("the cluster says why it keeps its version", async || {
-        let cluster = network.get("operator", "/cluster").await.1;
-        cluster["upgrade"]
-            .as_str()?
-            .contains("no tickets: old")
-            .then_some(())
-    })
-    .await;
-    until("the log names the node", async || {
-        let events = network
-            .coordinator
-            .events("Storage nodes are too old to check tickets");
-        events.into_iter().find(|event| event["nodes"] == "old")
-    })
-    .await;
-    network
-        .coordinator
-        .replace_program(&release.binary("coordinator"), &[])
-        .await;
-    assert_eq!(network.get("operator", "/nodes/old").await.0, 200);
-
-    network
-        .coordinator
-        .replace_program(&binary("coordinator"), &at_once)
-        .await;
-    register(&network, &port, &json!({"chunks-http": "1", "tickets": "1"})).await;
-    until("the version has risen", async || {
-        let cluster = network.get("operator", "/cluster").await.1;
-        (cluster["data_version"] == Version::NEWEST.0).then_some(())
-    })
-    .await;
-    network.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

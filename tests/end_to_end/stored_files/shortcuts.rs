@@ -141,50 +141,21 @@ async fn coordinator_without_the_combined_routes_is_refused_as_too_old() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn upload_begins_only_if_its_checks_pass() {
+async fn checks_are_refused_unless_rules_take_their_place() {
     let network = StorageNetwork::start(2).await;
     let rest = network.rest();
-    for (id, hash) in [("plain/a", "abc"), ("secret/a", "enc1-a1-abc")] {
-        let file = json!({"file_id": id, "file_name": "a", "file_size": 0, "file_hash": hash, "chunks": []});
-        assert_eq!(rest.post("/api/v1/files/register", &file).await.status, 201);
-    }
-    let begin = async |id: &str, checks: &Value| {
-        let upload = json!({"file_id": id, "file_name": "a", "file_size": 0, "file_hash": "h"});
-        let request = json!({"upload": upload, "checks": checks});
-        rest.post("/api/v1/uploads/checked", &request).await
-    };
-    let deep = "d/".repeat(40) + "a";
-    for (id, check, value, passes) in [
-        ("plain", "has_free_name", json!(true), false),
-        ("plain/a/b/c", "has_free_name", json!(true), false),
-        (&deep, "has_free_name", json!(true), false),
-        ("plain/a", "has_free_name", json!(true), true),
-        ("plai/ab", "has_free_name", json!(true), true),
-        ("plain/a", "is_new", json!(true), false),
-        ("plain/b", "is_new", json!(true), true),
-        ("secret/a", "spares_encrypted", json!(true), false),
-        ("plain/a", "spares_encrypted", json!(true), true),
-        ("x/a", "used_prefix", json!("x/"), false),
-        ("x/a", "used_prefix", json!("plain/"), true),
-        ("secret/new/a", "known_keys", json!(["a2"]), false),
-        ("secret/new/a", "known_keys", json!(["a2", "a1"]), true),
-        ("plain/b", "known_keys", json!([]), true),
-    ] {
-        let answer = begin(id, &json!({check: value})).await.body;
-        let expected = if passes { Value::Null } else { json!(check) };
-        assert_eq!(answer["failed_check"], expected, "{id}: {answer}");
-        let begun = rest.get("/api/v1/uploads").await.body["items"].take();
-        assert_eq!(
-            begun.as_array().unwrap().len(),
-            usize::from(passes),
-            "{id} {check}"
-        );
-        if passes {
-            let upload = json!({"file_id": id, "upload_id": answer["begun"]["results"][0]["upload_id"]});
-            assert_eq!(rest.post("/api/v1/uploads/abort", &upload).await.status, 200);
-        }
-    }
-    // A check of a later release must not pass unseen.
-    assert_eq!(begin("a", &json!({"is_wise": true})).await.status, 400);
+    let upload = json!({"file_id": "a", "file_name": "a", "file_size": 0, "file_hash": "h"});
+    let checks = json!({"has_free_name": true, "is_new": true, "spares_encrypted": true, "used_prefix": "a/", "known_keys": ["a1"]});
+    let mut request = json!({"upload": upload, "checks": checks});
+    let refused = rest.post("/api/v1/uploads/checked", &request).await;
+    assert_eq!(refused.status, 400, "{refused:?}");
+    assert!(refused.body.to_string().contains("send rules"), "{refused:?}");
+    assert_eq!(rest.get("/api/v1/uploads").await.body["items"], json!([]));
+
+    // Release 0.20 sends both, and omits the rules of its commit unless the limits permit them.
+    request["rules"] = json!({});
+    let answer = rest.post("/api/v1/uploads/checked", &request).await.body;
+    assert!(answer["begun"]["results"][0]["upload_id"].is_string(), "{answer}");
+    assert_eq!(answer["limits"]["checks_commits"], true);
     network.end().await;
 }

@@ -23,6 +23,9 @@ const LONG: Duration = Duration::from_secs(40);
 /// Delay before the version rises.
 const UPGRADE_AFTER: Duration = Duration::from_secs(15);
 
+/// The version after that of the previous release. Until a change introduces it, it has no commands of its own.
+const NEXT: Version = Version(Version::OLDEST_SERVED.0 + 1);
+
 const CLIENTS: u64 = 3;
 
 /// Starts three replicas whose programs support versions up to `newest`.
@@ -66,7 +69,7 @@ async fn propose(sim: &mut Simulation, client: &mut Client, number: u128, comman
     }
 }
 
-/// Commands that the previous release lacks, with the versions that they need.
+/// Commands of the newest versions, with the versions that they need.
 fn new_commands() -> [(Version, Proposal); 1] {
     let connectivity = Command::RecordConnectivity(RecordConnectivity { reports: Vec::new() });
     [(Version(17), connectivity)].map(|(version, command)| {
@@ -92,7 +95,9 @@ fn rolling_upgrade_under_load_raises_the_version_and_loses_no_write() {
     each_seed(0..2, |seed| async move {
         let old = Version::OLDEST_SERVED;
         assert!(
-            new_commands().iter().any(|(needed, _)| *needed > old),
+            new_commands()
+                .iter()
+                .any(|(needed, _)| *needed == Version::NEWEST),
             "add a command of the newest version"
         );
         let mut sim = start(seed, old).await;
@@ -130,11 +135,11 @@ fn rolling_upgrade_under_load_raises_the_version_and_loses_no_write() {
                     "{outcome:?}"
                 );
             }
-            sim.set_newest_version(&name, Version::NEWEST);
+            sim.set_newest_version(&name, NEXT);
             sim.start(&name).await;
             sim.wait_ready(LONG).await;
         }
-        wait_for_version(&sim, Version::NEWEST).await;
+        wait_for_version(&sim, NEXT).await;
         for (_, command) in new_commands() {
             number += 1;
             let outcome = propose(&mut sim, &mut client, number, command).await;
@@ -161,7 +166,7 @@ fn old_program_on_one_replica_holds_the_version_back_and_cannot_join_later() {
         let mut sim = start(seed, Version::OLDEST_SERVED).await;
         for name in ["a", "b"] {
             sim.stop(name).await;
-            sim.set_newest_version(name, Version::NEWEST);
+            sim.set_newest_version(name, NEXT);
             sim.start(name).await;
             sim.wait_ready(LONG).await;
         }
@@ -176,9 +181,9 @@ fn old_program_on_one_replica_holds_the_version_back_and_cannot_join_later() {
         sim.advance(UPGRADE_AFTER * 4).await;
         assert_eq!(sim.status("a").version.current, Version::OLDEST_SERVED);
 
-        sim.set_newest_version("c", Version::NEWEST);
+        sim.set_newest_version("c", NEXT);
         sim.start("c").await;
-        wait_for_version(&sim, Version::NEWEST).await;
+        wait_for_version(&sim, NEXT).await;
 
         sim.crash("c", Crash::PowerCut);
         sim.wipe("c");
@@ -186,7 +191,7 @@ fn old_program_on_one_replica_holds_the_version_back_and_cannot_join_later() {
         sim.start("c").await;
         sim.wait_until("the old program is refused", LONG, |sim| {
             let reason = sim.status("c").not_ready;
-            reason.is_some_and(|reason| reason.contains("c supports only data version 16"))
+            reason.is_some_and(|reason| reason.contains("c supports only data version 17"))
         })
         .await;
         register_nodes(&sim).await;
@@ -214,9 +219,9 @@ fn outdated_cluster_names_its_old_replica_and_serves_as_soon_as_that_is_upgraded
     each_seed(0..4, |seed| async move {
         let mut sim = Simulation::new(seed, 3);
         sim.timing.upgrade_after = Duration::from_hours(1);
-        sim.set_newest_version("c", Version(15));
+        sim.set_newest_version("c", Version(16));
         sim.start_all().await;
-        let message = "a release before 0.19 runs on c;";
+        let message = "a release before 0.20 runs on c;";
         sim.wait_until("the old replica is named", LONG, |sim| {
             let reason = sim.status("a").not_ready;
             reason.is_some_and(|reason| reason.contains(message))

@@ -46,7 +46,7 @@ pub struct FolderQuery<'q> {
     /// Count the copies of each file.
     pub with_copies: bool,
     /// List one digest for each encrypted file instead of two: its hash ends after the id of its key, and its content id is a digest
-    /// of both values. Release 0.19 ignores this.
+    /// of both values.
     pub short_seals: bool,
 }
 
@@ -148,7 +148,6 @@ impl Api {
         if query.with_copies {
             request = request.header(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         }
-        // Release 0.19 ignores this header, so no fallback is needed.
         if query.short_seals {
             request = request.header(
                 HeaderName::from_static("prefer"),

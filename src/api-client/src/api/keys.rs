@@ -25,7 +25,7 @@ impl Api {
         self.post(&["key-replacements"], folder, self.new_key())
     }
 
-    /// Makes the cluster encrypt new content from now on, even if old clients still call.
+    /// Makes the cluster encrypt new content from now on, even if it has public folders.
     pub fn begin_encryption(&self) -> ApiCall<'static, Success> {
         self.post(&["encryption"], &serde_json::json!({}), RetrySafety::Idempotent)
     }

@@ -87,7 +87,7 @@ impl Api {
     }
 
     /// Makes a file of uploads that have the content of another file under a new key, and moves that file to it in the same step.
-    /// That file must still have the hash. This needs data version 17; release 0.19 would not move the file.
+    /// That file must still have the hash.
     pub fn compose_moved(
         &self,
         composition: &ComposeFileRequest,

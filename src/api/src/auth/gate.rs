@@ -299,9 +299,6 @@ impl Gate {
         if let Some(client) = client.filter(|_| !operation.permission.is_nothing() && outsider.is_none()) {
             client.note_admission();
         }
-        if let Some(identity) = &origin.identity {
-            self.note_program(identity, client, headers);
-        }
         Ok(Admitted {
             origin,
             is_unrecorded: operation.is_administrative(),

@@ -8,7 +8,6 @@ mod doubt;
 mod forwarded;
 mod gate;
 mod lapse;
-mod old_callers;
 mod operations;
 mod outsiders;
 mod peers;

@@ -111,7 +111,8 @@ impl Convert<FileResults<Promoted>> for wire::CommitUploadsResponse {
 }
 
 fields!(limits: UploadLimits => {
-    max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length, requires_encryption, quota, checks_commits,
+    max_file_size, max_chunk_size, max_chunks, max_files, max_file_id_length, requires_encryption, quota,
+    checks_commits: true,
     can_compose: true,
     can_keep_attributes: true,
     takes_vouchers: true,

@@ -111,8 +111,7 @@ impl CoordinatorService for Handlers {
         } else {
             None
         };
-        let records_connectivity =
-            message.connectivity.is_some() && self.service.nodes.records_connectivity();
+        let records_connectivity = message.connectivity.is_some();
         let tasks = self.service.nodes.heartbeat(message, context).await;
         let interval = self.service.nodes.heartbeat_interval_ms();
         respond_or_reject(tasks.map(|At { index, value }| At {

@@ -32,7 +32,7 @@ enum KeyAction {
         /// The new file
         file: PathBuf,
     },
-    /// Make a secure cluster encrypt new content now, even if clients of 0.19 still call; for operators
+    /// Make a secure cluster encrypt new content now, even if it has public folders; for operators
     ///
     /// Those clients can then neither store files nor read the new ones. It cannot be undone.
     Begin(ClientArgs),

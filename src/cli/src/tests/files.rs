@@ -60,7 +60,7 @@ fn commit_with_an_unknown_outcome_is_not_denied_by_later_failures() {
         (vec![Reaction::Close, refusal("unavailable", true)], 5),
         (vec![unknown, refusal("upload not found", false)], 5),
     ] {
-        let limits = json!({"max_file_size": 9, "max_chunk_size": 1 << 30, "max_chunks": 9, "max_files": 9, "max_file_id_length": 99, "can_keep_attributes": true});
+        let limits = json!({"max_file_size": 9, "max_chunk_size": 1 << 30, "max_chunks": 9, "max_files": 9, "max_file_id_length": 99, "checks_commits": true});
         let begun = json!({"results": [{"upload_id": "u", "copies": 1}]});
         let start = [reply(json!({"limits": limits, "begun": begun}))];
         let outage = Reaction::reply(503, r#"{"error":"unavailable"}"#);
@@ -78,8 +78,8 @@ fn commit_with_an_unknown_outcome_is_not_denied_by_later_failures() {
 fn put_gives_up_after_the_first_batch_that_is_refused_until_the_timeout() {
     // This serves as the limits, as a passed check, as an empty list, and as the result of a batch.
     let response = json!({
-        "limits": {"can_keep_attributes": true},
-        "max_file_size": 9, "max_chunk_size": 1 << 30, "max_chunks": 9, "max_files": 1, "max_file_id_length": 99, "can_keep_attributes": true,
+        "limits": {"checks_commits": true},
+        "max_file_size": 9, "max_chunk_size": 1 << 30, "max_chunks": 9, "max_files": 1, "max_file_id_length": 99, "checks_commits": true,
         "items": [], "next_page_token": null,
         "results": [{"refusal": {"error": "unavailable", "is_temporary": true}}],
     });

@@ -22,7 +22,7 @@ struct FileStep {
 }
 
 const FILE_STEPS: [FileStep; 2] = [
-    // Releases before 0.12 cannot read larger chunks.
+    // A reader keeps a larger chunk in a temporary file.
     FileStep {
         max_size: 32 << 20,
         max_count: 8_192,

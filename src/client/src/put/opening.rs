@@ -2,9 +2,9 @@
 //!
 //! For small content it also begins the upload. Otherwise it comes alone, before anything is read.
 
-use zephyrfs_api_client::{Cause, ClientError, StatusCode};
+use zephyrfs_api_client::ClientError;
 use zephyrfs_proto::coordinator::{NewUpload, WriteRules};
-use zephyrfs_proto::rest::{BeginCheckedUploadRequest, BeginCheckedUploadResponse, UploadChecks};
+use zephyrfs_proto::rest::{BeginCheckedUploadRequest, BeginCheckedUploadResponse};
 use zephyrfs_tls::ChunkOperation;
 
 use super::requests::{Answers, MAX_AVOIDED, only, plans_of};
@@ -22,12 +22,7 @@ impl Writer {
             without_begin: true,
             ..request_with(upload, rules, self.current_hash.clone())
         };
-        let response = self.open(&request).await?;
-        // Release 0.19 begins an upload anyway.
-        let begun = response.begun.map(plans_of).unwrap_or_default();
-        for plan in begun.into_iter().flatten() {
-            self.request_abort(id, &plan.upload_id).await;
-        }
+        self.open(&request).await?;
         Ok(())
     }
 
@@ -69,24 +64,7 @@ impl Writer {
     ) -> Result<BeginCheckedUploadResponse, ClientError> {
         let call = self.transfer.api.begin_checked_upload(request).into_future();
         let mut response = self.transfer.files.nodes.timing(call).await?;
-        if let Some(check) = response
-            .failed_check
-            .as_deref()
-            .filter(|check| *check != "limits")
-        {
-            return Err(refusal_of_check(check, &request.upload.file_id));
-        }
         self.learn_limits(response.limits)?;
-        if response.failed_check.is_some() {
-            return Err(ClientError::FileRefused {
-                status: StatusCode::INSUFFICIENT_STORAGE,
-                reason: format!(
-                    "its quota or the limits allow only {} bytes",
-                    response.limits.max_file_size
-                ),
-                cause: None,
-            });
-        }
         let mut notices = self.notices.lock();
         for notice in response.notices.drain(..) {
             if !notices.contains(&notice) {
@@ -98,45 +76,15 @@ impl Writer {
     }
 }
 
-/// Release 0.19 ignores rules, so the request also has the nearest checks. Later releases ignore those.
 fn request_with(
     upload: NewUpload,
     rules: WriteRules,
     current_hash: Option<String>,
 ) -> BeginCheckedUploadRequest {
-    let is_file = !upload.file_id.ends_with('/');
-    let checks = UploadChecks {
-        has_free_name: is_file && !rules.names.is_empty(),
-        is_new: false,
-        spares_encrypted: rules.spares_encrypted,
-        used_prefix: Some(rules.required_folder.clone()).filter(|prefix| !prefix.is_empty()),
-        known_keys: (rules.compares_keys && !rules.allows_other_key).then(|| rules.known_keys.clone()),
-    };
     BeginCheckedUploadRequest {
         upload,
-        checks,
         rules: Some(rules),
         current_hash,
         ..BeginCheckedUploadRequest::default()
-    }
-}
-
-fn refusal_of_check(check: &str, id: &str) -> ClientError {
-    let (cause, problem) = match check {
-        "has_free_name" => (Cause::NameTaken, "a name would be both a file and a folder"),
-        "spares_encrypted" => (
-            Cause::FileEncrypted,
-            "it is encrypted; add --encryption-key or --allow-unencrypted",
-        ),
-        "used_prefix" => (Cause::NoFolder, "its folder does not exist"),
-        _ => (
-            Cause::OtherKey,
-            "its folder has files with another key; check --encryption-key",
-        ),
-    };
-    ClientError::FileRefused {
-        status: StatusCode::CONFLICT,
-        reason: format!("{id} was not stored, because {problem}"),
-        cause: Some(cause),
     }
 }

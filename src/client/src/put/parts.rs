@@ -15,7 +15,7 @@ use super::renewal::Renewal;
 use super::requests::{describe_chunks, only};
 use super::retry::RETRY_DELAY;
 use super::source::Source;
-use super::stream::{Ending, Product, version_field};
+use super::stream::{Ending, Product};
 use super::upload::{MAX_RECOMMITS, Upload};
 use super::writer::Writer;
 use crate::content::budget::{Budget, BudgetSizes};
@@ -147,7 +147,7 @@ impl<'w> Parts<'w> {
             merge_metadata: ending.merges_metadata,
             keep_attributes: !ending.replaces_attributes,
             rules: self.writer.rules_of_commit(),
-            new_version: version_field(ending.new_version, &self.writer.limits()),
+            new_version: ending.new_version,
             renames_folder: origin.and_then(|origin| origin.renamed_folder.clone()),
             allow_weaker_policy: origin.is_some_and(|origin| origin.allow_weaker_policy),
             ..join_request(self.writer, self.file_id, &self.parts)

@@ -91,11 +91,6 @@ pub struct Ending {
     pub new_version: Option<NewVersion>,
 }
 
-/// Returns the field `new_version` of a request. A cluster that would refuse the field has no versioning, so only a lock needs it.
-pub fn version_field(version: Option<NewVersion>, limits: &UploadLimits) -> Option<NewVersion> {
-    version.filter(|version| limits.checks_commits || *version != NewVersion::default())
-}
-
 /// A stretch of a stream.
 #[derive(Debug)]
 pub struct Segment {

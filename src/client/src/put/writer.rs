@@ -142,7 +142,7 @@ impl Writer {
 
     /// Returns the rules for a commit. The keys of a folder are compared only once, because that reads many of its files.
     pub(super) fn rules_of_commit(&self) -> Option<WriteRules> {
-        let rules = self.rules.clone().filter(|_| self.limits().checks_commits)?;
+        let rules = self.rules.clone()?;
         let rules = WriteRules {
             compares_keys: false,
             known_keys: Vec::new(),
@@ -204,10 +204,10 @@ pub(crate) async fn limits(transfer: &Transfer, id: &str) -> Result<UploadLimits
     supported(transfer.api.upload_limits(Some(id)).await?)
 }
 
-/// Every write reads the limits, so this is where it refuses a cluster that would drop its attributes.
+/// Every write reads the limits, so this is where it refuses a cluster that would ignore its rules.
 fn supported(limits: UploadLimits) -> Result<UploadLimits, ClientError> {
-    if !limits.can_keep_attributes {
-        let problem = "storing files needs release 0.19 and its data version 16".to_owned();
+    if !limits.checks_commits {
+        let problem = "storing files needs release 0.20 and its data version 17".to_owned();
         return Err(ClientError::CoordinatorTooOld { problem });
     }
     Ok(limits)

@@ -7,7 +7,6 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
 use zephyrfs_coordinator::service::{NodeRegistration, Repair};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_proto::capability::{CHUNKS_HTTP, INCARNATION, TRAFFIC};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::connectivity::Allowance;
@@ -507,15 +506,4 @@ async fn single_and_streamed_heartbeats_change_the_allowance() {
     let response = replica.grpc().node_heartbeat(single).await.unwrap().into_inner();
     assert!(response.success && response.records_connectivity);
     assert_eq!(traffic("a").await, None);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn changed_allowance_is_left_to_a_registration_at_data_version_16() {
-    let replica = Replica::scripted().await;
-    replica.configure(|script| script.version = Version(16));
-    replica.register_nodes(&["a"]).await;
-    let single = beat_with("a", Allowance::Exhausted, "");
-    let response = replica.grpc().node_heartbeat(single).await.unwrap().into_inner();
-    assert!(response.success && !response.records_connectivity);
-    assert_eq!(node(&replica, "a").await.capabilities.get(TRAFFIC), None);
 }

@@ -30,7 +30,7 @@ pub use facts::{Counts, Facts, HealthSettings};
 pub use files::{CanRead, Doubt, MayFail};
 pub use forecast::{Month, add_space_sample, daily_growth};
 pub use history::HistoryFacts;
-pub use keys::{KeyFacts, Readiness};
+pub use keys::{KeyFacts, encryption_needs_consent};
 pub use mass_changes::{MassChange, Suspects, VersionSurvey, subfolder_of};
 pub use nodes::is_nearly_full;
 pub use plain::{PlainContent, PlainFacts};
@@ -74,7 +74,7 @@ pub fn diagnose(facts: &Facts<'_>) -> Diagnosis {
     problems.extend(facts.watched.problems());
     problems.extend(backups::problems(facts, &backup));
     problems.extend(directory::problems(facts));
-    problems.extend(keys::problem(facts.keys, facts.now));
+    problems.extend(keys::problem(facts.keys));
     problems.retain(|problem| problem.count > 0);
     problems.sort_by_key(|problem| problem.kind);
 

@@ -109,10 +109,9 @@ problem_kinds! {
     NoSurvivingBackup, "no_surviving_backup", Warning;
     NoUpgradeBackup, "no_upgrade_backup", Warning;
     NoRecoveryKey, "no_recovery_key", Warning;
-    OldClients, "old_clients", Warning;
+    EncryptionWaits, "encryption_waits", Warning;
     ReceiversFailing, "receivers_failing", Warning;
     MassChange, "mass_change", Notice;
-    EncryptionWaits, "encryption_waits", Notice;
     TooFewNodes, "too_few_nodes", Notice;
     AllNodesSleep, "all_nodes_sleep", Notice;
     NodesAsleep, "nodes_asleep", Notice;
@@ -150,11 +149,9 @@ impl Problem {
     /// Removes the names of files, folders and their users, for a caller that may read none.
     pub fn hide_names(&mut self) {
         match self.details {
-            Details::Folders(_)
-            | Details::Prefixes(_)
-            | Details::Callers(_)
-            | Details::Mirrors(_)
-            | Details::MassChanges(_) => self.details = Details::None,
+            Details::Folders(_) | Details::Prefixes(_) | Details::Mirrors(_) | Details::MassChanges(_) => {
+                self.details = Details::None
+            }
             Details::None
             | Details::Chunks { .. }
             | Details::Plain(_)
@@ -234,8 +231,6 @@ pub enum Details {
         /// Ids of the recovery keys that would open it.
         recovery_keys: Vec<String>,
     },
-    /// Descriptions of programs that have called.
-    Callers(Vec<String>),
     /// Days until the problem ends by itself, or until the space is used up.
     DaysLeft(u64),
     /// Nodes that keep failing to read from others, ordered by witness and cause.

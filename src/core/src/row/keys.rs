@@ -30,9 +30,9 @@ pub enum KeyRecord {
 /// A fact about encryption that one replica tells the others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyNote {
-    /// The replicas have watched for old callers since the time of this row.
+    /// Written only by release 0.20, which watched for old callers from the time of this row.
     Watching,
-    /// A program that could not read encrypted files has called. The text describes it.
+    /// Written only by release 0.20, for a caller that could not read encrypted files.
     OldCaller(String),
     /// The replica with this name cannot open the master secret.
     Locked(String),

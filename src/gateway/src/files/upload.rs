@@ -138,11 +138,6 @@ impl CallerFiles {
 
     /// Has the coordinator apply rules to an id whose content comes with other requests. Returns the size that the file may have.
     pub(crate) async fn check_target(&self, id: &str, rules: WriteRules) -> Result<u64> {
-        Ok(max_size(&self.limits_of_target(id, rules).await?))
-    }
-
-    /// Like [`Self::check_target`], with all limits.
-    pub(crate) async fn limits_of_target(&self, id: &str, rules: WriteRules) -> Result<UploadLimits> {
         let target = StreamTarget {
             id: id.to_owned(),
             rules,
@@ -150,7 +145,7 @@ impl CallerFiles {
         };
         let writer = self.caller.writer(target, &self.gateway.budgets.content)?;
         self.look_up(Box::pin(writer.check())).await?;
-        Ok(writer.limits())
+        Ok(max_size(&writer.limits()))
     }
 
     /// Stores a file or a part. An empty file whose id ends with a slash is a folder.

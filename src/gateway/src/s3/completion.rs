@@ -208,7 +208,8 @@ impl Call {
         metadata.retain(|name, _| {
             ![CHECKSUM, CHECKSUM_TYPE, SESSION_LOCK, WANTS_PUBLIC].contains(&name.as_str())
         });
-        let (condition, new_version) = self.check_write(lock_of_session(&session)?).await?;
+        let new_version = Some(lock_of_session(&session)?);
+        let condition = self.check_write().await?;
         let ending = Ending {
             condition,
             new_version,

@@ -134,7 +134,8 @@ impl Call {
         }
 
         self.check_encryption().await?;
-        let (condition, new_version) = self.check_write(lock).await?;
+        let condition = self.check_write().await?;
+        let new_version = Some(lock);
         let has_own_key = self.files.gateway.has_own_key();
         let is_encrypted_as_new = if has_own_key {
             source.has_own_key()

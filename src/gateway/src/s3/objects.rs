@@ -8,8 +8,8 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use zephyrfs_client::proxy::{Condition, Ending, version_field};
-use zephyrfs_proto::coordinator::{NewVersion, WriteRules};
+use zephyrfs_client::proxy::{Condition, Ending};
+use zephyrfs_proto::coordinator::WriteRules;
 
 use super::buckets::no_bucket;
 use super::call::{Call, id_of};
@@ -71,16 +71,11 @@ impl Call {
         opened
     }
 
-    /// Checks the target and the conditions of a composition. Returns its [condition](CallerFiles::write_condition) and its field
-    /// `new_version`.
-    pub(super) async fn check_write(&self, lock: NewVersion) -> Result<(Condition, Option<NewVersion>)> {
-        let limits = self
-            .files
-            .limits_of_target(&self.id(), self.files.rules(""))
-            .await?;
+    /// Checks the target and the conditions of a composition. Returns its [condition](CallerFiles::write_condition).
+    pub(super) async fn check_write(&self) -> Result<Condition> {
+        self.files.check_target(&self.id(), self.files.rules("")).await?;
         let conditions = Conditions::of(&self.request.headers, "");
-        let condition = self.files.write_condition(&self.id(), &conditions).await?;
-        Ok((condition, version_field(Some(lock), &limits)))
+        self.files.write_condition(&self.id(), &conditions).await
     }
 
     /// Opens the object of a read. Also returns the rights with which it can be read.

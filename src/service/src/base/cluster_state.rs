@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use zephyrfs_core::command::{ChangeNamedRow, NamedChange, UpdateCluster};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::node_backups::Schedule;
 use zephyrfs_core::repair::{CodingRules, RepairPolicy};
@@ -92,15 +91,6 @@ impl Base {
     pub(crate) fn settings(&self) -> Arc<Settings> {
         let known = self.cluster_state.settings();
         known.unwrap_or_else(|| Arc::clone(&self.configured))
-    }
-
-    /// Returns this replica's settings that decide about data, as far as the cluster's data version can store them.
-    pub(crate) fn storable_settings(&self) -> DataSettings {
-        let own = self.configured.data_settings();
-        DataSettings {
-            keep_deleted: own.keep_deleted.filter(|_| self.has_version(Version::BUDGETS)),
-            ..own
-        }
     }
 
     /// Returns the delays of repair.

@@ -1,7 +1,6 @@
 //! All access of the service to the engine. Applies deadlines, admission control and idempotency, and converts the
 //! engine's errors.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, stream};
@@ -31,16 +30,6 @@ impl Base {
             // Below this version, the engine decides nothing.
             version: self.engine.status().version.current.max(Version::OLDEST_SERVED),
         }
-    }
-
-    /// Returns true if the cluster has at least this data version.
-    pub(crate) fn has_version(&self, version: Version) -> bool {
-        // The version never falls, and the status is too costly for each write.
-        if self.known_version.load(Ordering::Relaxed) < version.0 {
-            self.known_version
-                .fetch_max(self.rules_context().version.0, Ordering::Relaxed);
-        }
-        self.known_version.load(Ordering::Relaxed) >= version.0
     }
 
     /// Proposes a command and waits for its response until the deadline.

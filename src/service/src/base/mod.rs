@@ -22,7 +22,6 @@ mod settings;
 pub(crate) mod validate;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 
 use prometheus::IntCounterVec;
 use zephyrfs_core::Engine;
@@ -61,8 +60,6 @@ pub(crate) struct Base {
     pub(crate) cluster_state: ClusterState,
     pub(crate) ids: IdSource,
     pub(crate) memory_pressure: MemoryPressure,
-    /// See [`Self::has_version`].
-    known_version: AtomicU32,
     /// Number of proposed commands by name and outcome.
     commands: IntCounterVec,
     admission: Admission,
@@ -84,7 +81,6 @@ impl Base {
             configured: Arc::new(settings),
             cluster_state: ClusterState::default(),
             ids,
-            known_version: AtomicU32::new(0),
             commands,
             searches: Searches::default(),
             memory_pressure: MemoryPressure::default(),

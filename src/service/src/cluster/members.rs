@@ -135,7 +135,7 @@ impl Cluster {
         force: bool,
         context: RequestContext,
     ) -> Result<At<String>, ServiceError> {
-        let settings = self.base.storable_settings();
+        let settings = self.base.configured.data_settings();
         if !force {
             self.check_retention(settings, context.deadline).await?;
         }

@@ -6,7 +6,6 @@
 use std::time::{Duration, Instant};
 
 use zephyrfs_core::command::{PAGE, ReviewDisks, UpdateCluster};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence, RecoveryRow};
@@ -190,8 +189,7 @@ impl Copies {
                 message += &format!("; {spared} kept chunks stay");
             }
             let until = status.as_of;
-            // Until its upgrade is complete, a cluster rejects an approval that has to spare any chunks.
-            let update = if includes_kept || spared == 0 && !self.base.has_version(Version::GATE) {
+            let update = if includes_kept {
                 UpdateCluster::DeleteUnknown {
                     until,
                     by_operator: true,

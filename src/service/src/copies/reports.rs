@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_core::command::{HeldChunk, RecordInventory, RecordVerifications, ReportOrder};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::CopyState;
@@ -78,19 +77,16 @@ impl Copies {
         let settings = self.base.settings();
         let removed = validate::removed_chunks(&self.base.limits, removed)?;
         let results = validate::verifications(&self.base.limits, verifications)?;
-        let mut vouched = BTreeSet::new();
-        if self.base.has_version(Version::DEFERRED_BEGINS) {
-            let named: BTreeSet<String> = vouched_ids.into_iter().collect();
-            let ids = held.iter().map(|held| &held.chunk);
-            vouched.extend(
-                ids.filter(|id| has_vouched || named.contains(id.as_str()))
-                    .cloned(),
-            );
-        }
+        let named: BTreeSet<String> = vouched_ids.into_iter().collect();
+        let ids = held.iter().map(|held| &held.chunk);
+        let vouched = ids
+            .filter(|id| has_vouched || named.contains(id.as_str()))
+            .cloned()
+            .collect();
         let report = RecordInventory {
             vouched,
             node: node.clone(),
-            held: validate::recordable(held.clone(), self.base.rules_context().version),
+            held: held.clone(),
             missing: Vec::new(),
             removed,
             is_verified: true,

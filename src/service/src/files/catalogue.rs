@@ -1,7 +1,6 @@
 //! Queries and deletion of files.
 
 use zephyrfs_core::command::{DeleteFile, DeleteFileIf, DeleteWithFolder};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
 use zephyrfs_core::row::{Fate, FileChunk, FileKind, FileRow};
@@ -165,7 +164,7 @@ impl Files {
             keep_for: self.keep_for(),
         };
         let (fingerprint, command) = match expected_hash {
-            None => match levels.filter(|_| self.base.has_version(Version::RENAMES)) {
+            None => match levels {
                 Some(levels) => (
                     fingerprint,
                     Command::DeleteWithFolder(DeleteWithFolder { deletion, levels }),

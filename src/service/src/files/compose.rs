@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use zephyrfs_core::command::{ComposeFile, FolderRename, NewVersion, Source};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ContentHash, FileId, Stage};
 use zephyrfs_core::row::{Fingerprint, Metadata, VersionId, is_encrypted};
@@ -91,9 +90,7 @@ impl Files {
         command.deferred = self.deferred_begin(deferred, context).await?;
         let is_deferred = command.deferred.is_some();
         Box::pin(self.check_commit(&command.target, rules.as_ref(), is_deferred, context)).await?;
-        if let Some(folder) = renamed_folder
-            && self.base.has_version(Version::RENAMES)
-        {
+        if let Some(folder) = renamed_folder {
             let is_visible = |rename: &FolderRename| {
                 context.scope.shows(rename.old.as_str()) && context.scope.shows(rename.new.as_str())
             };
@@ -297,10 +294,6 @@ impl Files {
     }
 
     fn origin_of_move(&self, origin: wire::FileSource) -> Result<Source, ServiceError> {
-        if !self.base.has_version(Version::CLUSTER_KEYS) {
-            let reason = "moved_from needs data version 17; complete the upgrade of the cluster".to_owned();
-            return Err(ServiceError::ClusterRefused { reason });
-        }
         let limits = &self.base.limits;
         let file: FileId = id(&limits.for_files(), "moved_from", origin.file_id)?;
         let hash = origin

@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 
 use zephyrfs_core::command::{Author, BeginUpload, ChunkPlan, PromoteFile, RegisterFile};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::units::ByteSize;
@@ -29,7 +28,6 @@ impl Files {
             && upload.file.size <= MAX_SIZE
             // A node must not choose itself as the holder of a chunk that it has only named.
             && !matches!(upload.author, Author::Node(..))
-            && self.base.has_version(Version::DEFERRED_BEGINS)
     }
 
     /// Returns the response that a begin would get; `None` if it has to be proposed.

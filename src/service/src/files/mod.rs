@@ -3,7 +3,6 @@
 mod batch;
 mod catalogue;
 mod changes;
-mod checks;
 mod compose;
 mod deferred;
 mod earlier_names;

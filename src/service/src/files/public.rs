@@ -27,8 +27,6 @@ impl Files {
         // The policy comes first, so that neither the response nor its delay tells anything about other files.
         let mut reads = ReadSet {
             file_policies: vec![id.clone()],
-            // Until the data version rises, no stored policy covers the other form of its accents.
-            policies: !id.as_str().is_ascii() && !self.base.rules_context().records_coverage(),
             ..ReadSet::default()
         };
         let rules = self
@@ -42,7 +40,6 @@ impl Files {
             return Err(not_public());
         }
 
-        reads.policies = false;
         reads.files.push(id.clone());
         match &chunk {
             Some(chunk) => reads.chunks.push(chunk.clone()),

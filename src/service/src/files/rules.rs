@@ -9,7 +9,6 @@ use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ContentHash, FileId, Stage};
 use zephyrfs_core::row::{FileKind, has_own_key};
 use zephyrfs_proto::coordinator::WriteRules;
-use zephyrfs_proto::rest::UploadChecks;
 
 use super::Files;
 use super::names::{NameRules, folders_above, may_see};
@@ -175,7 +174,7 @@ impl Files {
     }
 
     /// Returns the nearest folder that has files, and the first of those with the ids of their own keys.
-    pub(super) async fn sample_keys<'f>(
+    async fn sample_keys<'f>(
         &self,
         innermost: &'f str,
         context: &RequestContext,
@@ -185,7 +184,7 @@ impl Files {
             let mut after = None;
             for _ in 0..MAX_SAMPLE_PAGES {
                 let below = (Stage::Current, folder);
-                let limit = UploadChecks::KEY_SAMPLE;
+                let limit = WriteRules::KEY_SAMPLE;
                 let reading = self
                     .base
                     .files_below(below, after, limit, context.freshness, context.deadline);

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use zephyrfs_core::command::{Author, BeginUpload, DiscardFiles, PromoteFile, RegisterFile};
 use zephyrfs_core::copies::NodeLookup as _;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::row::{Attributes, FileKind, Metadata, Publicity};
@@ -44,8 +43,6 @@ pub struct UploadLimits {
     pub public: Publicity,
     /// Quota of the file.
     pub quota: Option<wire::FileQuota>,
-    /// All replicas check the rules of commits.
-    pub checks_commits: bool,
 }
 
 /// An upload that has begun.
@@ -117,7 +114,6 @@ impl Files {
         let value = UploadLimits {
             max_file_size: ByteSize::new(self.base.limits.max_file_size.min(room)),
             quota,
-            checks_commits: self.base.has_version(Version::DEFERRED_BEGINS),
             public: file
                 .as_ref()
                 .map(|file| view.policies.publicity(file))

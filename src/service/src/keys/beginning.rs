@@ -1,40 +1,18 @@
-//! Watches for programs that could not read encrypted files, and begins to encrypt when none is left.
+//! Begins to encrypt, by itself or on command.
 
 use std::time::Instant;
 
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::View;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
-use zephyrfs_core::health::{KeyFacts, Readiness};
-use zephyrfs_core::row::{AnnouncementRow, KeyNote, NamedRow, WrappedSecret};
-use zephyrfs_core::units::Millis;
+use zephyrfs_core::health::{KeyFacts, encryption_needs_consent};
+use zephyrfs_core::row::{AnnouncementRow, NamedRow, WrappedSecret};
 
 use super::Keys;
-use super::notes::Notes;
-use crate::base::{RequestContext, ServiceError};
-
-/// Further callers share one description.
-const MAX_CALLERS: usize = 20;
-const FURTHER_CALLERS: &str = "others";
-/// A caller's note is written again after this time.
-const REPEAT_AFTER: Millis = Millis::from_seconds(3_600);
+use crate::base::{RequestContext, ServiceError, local};
 
 impl Keys {
-    /// Returns true if old callers matter, because the cluster does not encrypt yet.
-    pub fn watches_callers(&self) -> bool {
-        self.base.configured.is_enforced && !self.is_encrypting()
-    }
-
-    /// Notes the call of a program that could not read encrypted files.
-    pub fn note_old_caller(&self, description: String) {
-        let mut callers = self.old_callers.lock();
-        if callers.len() < MAX_CALLERS {
-            callers.insert(description);
-        }
-    }
-
-    /// Begins to encrypt, even if old programs still call.
+    /// Begins to encrypt, even if the cluster has public folders.
     ///
     /// # Errors
     /// [`ServiceError`]; `ClusterRefused` if the cluster cannot keep keys.
@@ -73,8 +51,6 @@ impl Keys {
             Some(
                 "it has no recovery key; run `coordinator cluster complete`, and set backup.recovery_key_file on every replica",
             )
-        } else if !self.base.has_version(Version::CLUSTER_KEYS) {
-            Some("its data version has not risen; see `coordinator cluster status`")
         } else {
             None
         }
@@ -104,80 +80,44 @@ impl Keys {
         }))
     }
 
-    fn readiness(&self, notes: &Notes) -> Readiness {
-        let mut callers = self.old_callers.lock().clone();
-        callers.extend(notes.old_callers.keys().cloned());
-        Readiness {
-            watching_since: notes.watching_since.unwrap_or_else(|| self.base.now()),
-            old_callers: callers.into_iter().collect(),
-            has_content: self.base.engine.totals().value.chunks > 0,
-        }
+    /// Returns true if only [`Self::begin`] may begin, according to this replica's state.
+    async fn needs_consent(&self, deadline: Option<Instant>) -> Result<bool, ServiceError> {
+        let has_content = self.base.engine.totals().value.chunks > 0;
+        let policies = self.base.policies(local(), deadline).await?;
+        Ok(encryption_needs_consent(has_content, &policies.value))
     }
 
     /// Does the periodic work of a cluster that does not encrypt.
-    pub(super) async fn prepare_beginning(&self, notes: &Notes) -> Result<(), ServiceError> {
-        let is_enforced = self.base.configured.is_enforced;
-        let can_take_notes = is_enforced && self.base.has_version(Version::CLUSTER_KEYS);
-        let readiness = self.readiness(notes);
-        let is_due = readiness.is_due(self.base.now());
-        *self.facts.write() = if is_enforced && self.recovery_key_id().is_none() {
+    pub(super) async fn prepare_beginning(&self) -> Result<(), ServiceError> {
+        let facts = if !self.base.configured.is_enforced {
+            KeyFacts::NotApplicable
+        } else if self.recovery_key_id().is_none() {
             KeyFacts::NoRecoveryKey
-        } else if can_take_notes || is_enforced && !readiness.old_callers.is_empty() {
-            KeyFacts::Waiting(readiness)
+        } else if self.needs_consent(None).await? {
+            KeyFacts::Waiting
         } else {
             KeyFacts::NotApplicable
         };
-        if !can_take_notes {
-            return Ok(());
-        }
-        self.share_old_callers(notes).await?;
-        if is_due {
-            self.begin_if_due(None).await?;
-        } else if notes.watching_since.is_none() {
-            self.write_note(KeyNote::Watching, None).await?;
-        }
-        Ok(())
-    }
-
-    async fn share_old_callers(&self, notes: &Notes) -> Result<(), ServiceError> {
-        let callers = self.old_callers.lock().clone();
-        for caller in callers {
-            let has_room = notes.old_callers.len() < MAX_CALLERS || notes.old_callers.contains_key(&caller);
-            let description = if has_room { &caller } else { FURTHER_CALLERS };
-            let written_at = notes.old_callers.get(description);
-            if written_at.is_none_or(|at| self.base.now().since(*at) > REPEAT_AFTER) {
-                let note = KeyNote::OldCaller(description.to_owned());
-                self.write_note(note, Some(Readiness::QUIET_TIME.plus(REPEAT_AFTER)))
-                    .await?;
-            } else {
-                // Only now, so that the caller is always either in memory or in the notes that were read.
-                self.old_callers.lock().remove(&caller);
-            }
-        }
-        Ok(())
+        *self.facts.write() = facts;
+        self.begin_if_due(None).await.map(drop)
     }
 
     /// Returns true if the cluster encrypts now, and the caller should read its keys again.
     async fn begin_if_due(&self, deadline: Option<Instant>) -> Result<bool, ServiceError> {
+        let is_waiting = *self.facts.read() == KeyFacts::Waiting;
+        if is_waiting || self.own_obstacle().is_some() {
+            return Ok(false);
+        }
         // A new cluster has not chosen its data version yet.
-        if self.base.configured.is_enforced
-            && !self.base.has_version(Version::CLUSTER_KEYS)
-            && let Some(reason) = self.base.engine.status().version.refusal()
-        {
+        if let Some(reason) = self.base.engine.status().version.refusal() {
             return Err(ServiceError::Unavailable { reason });
         }
-        let is_held_back = match &*self.facts.read() {
-            KeyFacts::Waiting(readiness) => !readiness.is_due(self.base.now()),
-            _ => false,
-        };
-        if is_held_back || self.own_obstacle().is_some() || self.obstacle_of_others(deadline).await?.is_some()
-        {
+        if self.obstacle_of_others(deadline).await?.is_some() {
             return Ok(false);
         }
         // The read of the replicas has brought the local state up to date.
-        let notes = self.read_notes().await?;
-        if notes.master.is_none() {
-            if !self.readiness(&notes).is_due(self.base.now()) {
+        if self.read_notes().await?.master.is_none() {
+            if self.needs_consent(deadline).await? {
                 return Ok(false);
             }
             self.create_secret(deadline).await?;

@@ -7,11 +7,11 @@ use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::KeyChange;
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::health::KeyFacts;
-use zephyrfs_core::row::{KeyNote, Wrap, WrapKind, WrappedSecret};
+use zephyrfs_core::row::{Wrap, WrapKind, WrappedSecret};
 use zephyrfs_core::units::{Millis, Timestamp};
 
 use super::Keys;
-use super::notes::{Notes, id_of};
+use super::notes::{Notes, id_of_locked};
 use crate::base::ServiceError;
 
 /// A newer wrap may come from a member that the leader does not list yet.
@@ -116,19 +116,18 @@ impl Keys {
         };
 
         let now = self.base.now();
-        let note = KeyNote::Locked(self.replica.clone());
         let reported_at = notes.locked.get(&self.replica);
         let master = match opened {
             Ok(master) => master,
             Err(_) if reported_at.is_some_and(|at| now.since(*at) < REPEAT_AFTER) => return Ok(()),
             Err(error) => {
-                self.write_note(note, Some(REPEAT_AFTER.times(2))).await?;
+                self.note_locked(REPEAT_AFTER.times(2)).await?;
                 tracing::error!(%error, "Cannot open the master secret");
                 return Ok(());
             }
         };
         if reported_at.is_some() {
-            self.base.delete_named_row(id_of(&note)).await?;
+            self.base.delete_named_row(id_of_locked(&self.replica)).await?;
         }
         if !is_member(&self.replica) {
             return Ok(());

@@ -8,10 +8,9 @@ mod notes;
 mod rights;
 mod writes;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use zephyrfs_cipher::{EncryptionKey, MasterSecret, WrappingKey};
 use zephyrfs_core::health::KeyFacts;
 use zephyrfs_core::row::WrapKind;
@@ -31,8 +30,6 @@ pub struct Keys {
     wrapping_keys: RwLock<Vec<(WrapKind, WrappingKey)>>,
     /// The master secret, once this process has opened it.
     opened: RwLock<Option<MasterSecret>>,
-    /// Descriptions of the old callers that no note has yet.
-    old_callers: Mutex<BTreeSet<String>>,
     facts: RwLock<KeyFacts>,
 }
 
@@ -44,7 +41,6 @@ impl Keys {
             replica,
             wrapping_keys: RwLock::new(Vec::from_iter(recovery_key)),
             opened: RwLock::default(),
-            old_callers: Mutex::default(),
             facts: RwLock::default(),
         })
     }
@@ -57,7 +53,7 @@ impl Keys {
         let notes = self.read_notes().await?;
         match &notes.master {
             Some((secret, written_at)) => self.tend_secret(secret, *written_at, &notes).await,
-            None => self.prepare_beginning(&notes).await,
+            None => self.prepare_beginning().await,
         }
     }
 

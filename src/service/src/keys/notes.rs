@@ -19,17 +19,12 @@ const PAGE_SIZE: usize = 16;
 #[derive(Default)]
 pub(super) struct Notes {
     pub(super) master: Option<(WrappedSecret, Timestamp)>,
-    pub(super) watching_since: Option<Timestamp>,
-    pub(super) old_callers: BTreeMap<String, Timestamp>,
     pub(super) locked: BTreeMap<String, Timestamp>,
 }
 
-pub(super) fn id_of(note: &KeyNote) -> String {
-    match note {
-        KeyNote::Watching => format!("{PREFIX}watching"),
-        KeyNote::OldCaller(caller) => format!("{PREFIX}caller-{}", blake3::hash(caller.as_bytes()).to_hex()),
-        KeyNote::Locked(replica) => format!("{PREFIX}locked-{replica}"),
-    }
+/// Returns the id of the note that a replica cannot open the master secret.
+pub(super) fn id_of_locked(replica: &str) -> String {
+    format!("{PREFIX}locked-{replica}")
 }
 
 impl Keys {
@@ -46,28 +41,22 @@ impl Keys {
                 let NamedRow::Keys(row) = row else { continue };
                 match *row.record {
                     KeyRecord::Master(secret) => notes.master = Some((secret, row.written_at)),
-                    KeyRecord::Note(KeyNote::Watching) => notes.watching_since = Some(row.written_at),
-                    KeyRecord::Note(KeyNote::OldCaller(caller)) => {
-                        notes.old_callers.insert(caller, row.written_at);
-                    }
                     KeyRecord::Note(KeyNote::Locked(replica)) => {
                         notes.locked.insert(replica, row.written_at);
                     }
-                    KeyRecord::Folder(_) => {}
+                    KeyRecord::Folder(_) | KeyRecord::Note(KeyNote::Watching | KeyNote::OldCaller(_)) => {}
                 }
             }
         }
         Ok(notes)
     }
 
-    pub(super) async fn write_note(
-        &self,
-        note: KeyNote,
-        valid_for: Option<Millis>,
-    ) -> Result<(), ServiceError> {
+    /// Tells the others that this replica cannot open the master secret.
+    pub(super) async fn note_locked(&self, valid_for: Millis) -> Result<(), ServiceError> {
+        let note = KeyNote::Locked(self.replica.clone());
         let command = Command::ChangeNamedRow(ChangeNamedRow {
-            id: id_of(&note),
-            change: NamedChange::Create(NewRow::key_note(note, valid_for)),
+            id: id_of_locked(&self.replica),
+            change: NamedChange::Create(NewRow::key_note(note, Some(valid_for))),
         });
         self.base.propose_internal(command).await.map(drop)
     }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::health::{add_space_sample, daily_growth};
 use zephyrfs_core::row::MonitoringRecord;
 use zephyrfs_core::units::ByteSize;
@@ -42,7 +41,6 @@ impl SpaceWatch {
             _ => Vec::new(),
         };
         if may_add
-            && base.has_version(Version::MONITORING)
             && let Some(used) = self.monitoring.health.used_space()
             && add_space_sample(&mut samples, base.now(), used)
         {

@@ -2,7 +2,6 @@
 
 use zephyrfs_core::NodeMap;
 use zephyrfs_core::command::UpdateCluster;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::repair::{BackupPlaces, ScheduledPlace};
 
 use super::{BackupSchedule, Repairer};
@@ -30,7 +29,7 @@ impl Repairer {
             scheduled: self.findings.backups().place(),
         };
         let mark = places.mark(nodes, cluster.backed_up_at, self.base.now());
-        if mark != cluster.backed_up_at && self.base.has_version(Version::GATE) {
+        if mark != cluster.backed_up_at {
             self.base
                 .update_cluster_state(UpdateCluster::BackedUp(mark))
                 .await?;

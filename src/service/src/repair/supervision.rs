@@ -26,7 +26,7 @@ impl Repairer {
         if is_due {
             let update = UpdateCluster::Supervise {
                 cluster_id: status.cluster_id.clone(),
-                settings: self.base.storable_settings(),
+                settings: self.base.configured.data_settings(),
             };
             row = self.base.update_cluster_state(update).await?;
         }
@@ -72,7 +72,7 @@ impl Repairer {
 
     /// Applies changed settings once all replicas have the same, unless they shorten the retention. Logs differences.
     async fn compare_settings(&self, status: &EngineStatus, row: &ClusterRow) -> Result<(), ServiceError> {
-        let own = self.base.storable_settings();
+        let own = self.base.configured.data_settings();
         let configured = self.base.configured.settings_text();
         let is_common =
             !status.members.is_empty() && status.members.iter().all(|member| member.settings == configured);

@@ -224,7 +224,7 @@ async fn renamed_folder_takes_its_keys_along_and_its_name_gets_a_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cluster_with_files_names_its_old_callers_and_begins_on_command() {
+async fn cluster_with_public_files_begins_only_on_command() {
     let mut site = Site::new();
     site.init_folder().await;
     let config = "cluster/127*/config.yaml";
@@ -258,31 +258,35 @@ async fn cluster_with_files_names_its_old_callers_and_begins_on_command() {
         problem(status, "encryption_waits").is_some()
     })
     .await;
-    let gateway = site.token("--role gateway").await;
-    for (user_agent, token, route) in [
-        ("coordinator/0.19.1", user.as_str(), "files"),
-        ("gateway/0.20.0", "", "public-files/public%2Ff"),
-        ("gateway/0.21.0", &gateway, "public-files/public%2Ff"),
-        ("gateway/0.18.0", "", "files"),
-    ] {
-        let rest = site.rest(1, false);
-        let mut request = rest.http().get(format!("{}/api/v1/{route}", rest.base()));
-        if !token.is_empty() {
-            request = request.bearer_auth(token);
-        }
-        request.header("user-agent", user_agent).send().await.unwrap();
-    }
-    let named = "client 0.19 of t at 127.0.0.1, gateway 0.20 at 127.0.0.1 (serves public files without the role gateway)";
-    site.until_status("the callers are named", |status| {
-        problem(status, "old_clients").is_some_and(|summary| summary.ends_with(&format!(": {named}")))
-    })
-    .await;
     assert_eq!(site.key_for(&user, "a/f", "").await, Err(200));
     assert_eq!(site.refusal_of_upload(&user, "a/f", None).await, "");
 
     assert_eq!(begin(&site).await, 200);
     site.key_for(&user, "a/f", "").await.unwrap();
     assert_eq!(site.refusal_of_upload(&user, "a/g", None).await, "plain refused");
-    site.until_status("nothing waits", |status| problem(status, "old_clients").is_none())
+    site.until_status("nothing waits", |status| {
+        problem(status, "encryption_waits").is_none()
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_with_private_files_begins_by_itself() {
+    let mut site = Site::new();
+    site.init_folder().await;
+    let config = "cluster/127*/config.yaml";
+    site.shell
+        .ask(&format!("cp {config} config; sed -i '/^backup:/,+1d' {config}"))
         .await;
+    site.start(&[1]).await;
+    let _store = site.join("n1").await;
+    let user = site.token("--role client").await;
+    site.put("a/f").await;
+    assert_eq!(site.key_for(&user, "a/g", "").await, Err(200));
+
+    site.kill(1).await;
+    site.shell.ask(&format!("cp config {config}")).await;
+    site.start(&[1]).await;
+    site.key_for(&user, "a/g", "").await.unwrap();
+    assert_eq!(site.refusal_of_upload(&user, "a/g", None).await, "plain refused");
 }

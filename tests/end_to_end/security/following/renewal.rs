@@ -53,7 +53,12 @@ async fn cluster_of_the_last_release_gets_lasting_certificates_while_it_runs() {
     let old = site.program.take().unwrap();
     site.start(&[1]).await;
     let store = site.join("ben").await;
-    for user in ["ana", "thief", "guest --valid-for 7d"] {
+    // A year was the default before 0.20.
+    for user in [
+        "ana --valid-for 365d",
+        "thief --valid-for 365d",
+        "guest --valid-for 7d",
+    ] {
         let script = format!("'{}' cert client {user} --dir cluster/ca", old.display());
         site.shell.ask(&script).await;
     }

@@ -23,12 +23,7 @@ impl Site {
     /// Returns what the upgrade must not change; an error until the node has reported everything.
     async fn kept_state(&self, store: &TestStore) -> Result<Value, String> {
         let node = self.call(&format!("nodes/{}", store.id()), "").await?;
-        let mut links = self.call("links", "").await?["items"].take();
-        // The release does not show this field, and its links have no token of their own.
-        for link in links.as_array_mut().unwrap() {
-            let fields = link.as_object_mut().unwrap();
-            fields.retain(|name, value| name != "token_id" || value != "");
-        }
+        let links = self.call("links", "").await?["items"].take();
         let mut state = json!({
             "links": links,
             "replicas": self.call("cluster", "").await?["listed_replicas"][0]["grpc_addresses"],
@@ -93,7 +88,7 @@ impl Site {
 async fn assert_state_outlives_the_upgrade(mut site: Site) {
     let release = current_release();
     let old = release.program();
-    let old_version = Version::NEWEST.0 - 1;
+    let old_version = Version::OLDEST_SERVED.0;
     site.program = Some(old.clone());
     site.init().await;
     let invitation = site.shell.invite("--node a").await;

@@ -34,13 +34,6 @@ impl FromRequestParts<RestState> for Rights {
 }
 
 impl Rights {
-    /// Notes the caller, if it is a gateway that could not serve encrypted public files.
-    pub(in crate::rest) async fn note_public_reader(&self) {
-        self.gate
-            .note_public_reader(self.client.as_ref(), &self.headers)
-            .await;
-    }
-
     /// Returns the context for a read with the name of an RPC. If an earlier step has seen an index, this replica's state suffices
     /// from there on.
     pub(in crate::rest) async fn for_read(

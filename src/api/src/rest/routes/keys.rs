@@ -108,7 +108,7 @@ async fn replace(
 
 /// Begin to encrypt new files
 ///
-/// This cannot be undone. Clients and gateways of 0.19 can then neither store files nor read new ones.
+/// This cannot be undone. Gateways then need a credential with the role `gateway` to serve new public files.
 #[utoipa::path(
     post, path = "/api/v1/encryption", operation_id = "begin_encryption", tag = "files",
     responses(

@@ -13,7 +13,7 @@ use super::transfers::{describe_nodes, issue, places_to_read, without_nodes};
 use crate::convert::Convert;
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::{ErrorBody, FileId, Id};
-use crate::rest::request::{FromQuery, PathId, Query, QueryPairs, Rights, WriteContext};
+use crate::rest::request::{FromQuery, PathId, Query, QueryPairs, WriteContext};
 use crate::rest::response::{ApiResult, JsonResponse, respond, respond_or_reject};
 use crate::rest::state::RestState;
 
@@ -56,7 +56,6 @@ async fn public_file(
     State(state): State<RestState>,
     PathId(file): PathId,
     Query(params): Query<PublicFileParams>,
-    rights: Rights,
     // It has no parameters for a stale read, which could show a folder that is no longer public.
     WriteContext(context): WriteContext,
 ) -> ApiResult<FileAccess> {
@@ -65,7 +64,6 @@ async fn public_file(
         Ok(found) => found,
         Err(error) => return respond_or_reject(StatusCode::OK, Err(error), |access| access),
     };
-    rights.note_public_reader().await;
     let mut access = without_nodes(GetFileInfoResponse::convert(value));
     let chunks = places_to_read(&access);
     if !chunks.is_empty() {

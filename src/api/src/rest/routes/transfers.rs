@@ -39,13 +39,13 @@ pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
 
 /// Check and begin an upload
 ///
-/// Gets the limits, applies the rules or makes the checks, begins the upload, and issues the tickets for its first chunks. Each step needs the permission of
+/// Gets the limits, applies the rules, begins the upload, and issues the tickets for its first chunks. Each step needs the permission of
 /// its own route. Repeating the request is safe.
 #[utoipa::path(
     post, path = "/api/v1/uploads/checked", operation_id = "begin_checked_upload", tag = "files",
     request_body = BeginCheckedUploadRequest,
     responses(
-        (status = 200, description = "The results of the checks and of the begin", body = BeginCheckedUploadResponse),
+        (status = 200, description = "The limits, and the result of the begin", body = BeginCheckedUploadResponse),
         (status = 409, description = "A rule refuses the file.", body = ErrorBody),
         (status = 412, description = "The file has another hash.", body = ErrorBody),
     ),
@@ -80,14 +80,13 @@ async fn begin_checked(
             .await?;
     } else if current_hash.is_some() {
         return Err(ApiError::invalid("current_hash: needs rules".to_owned()));
-    } else if upload.file_size > response.limits.max_file_size {
-        response.failed_check = Some("limits".to_owned());
-    } else {
-        let listing = rights.for_read("ListFiles", Some(index), &context).await?;
-        let failed = files.failed_check(&file_id, &checks, &listing).await?;
-        response.failed_check = failed.map(str::to_owned);
+    } else if checks.is_some() {
+        // Ignoring them could overwrite a file that the caller meant to spare.
+        return Err(ApiError::invalid(
+            "checks: are no longer supported; send rules instead, or upgrade the client".to_owned(),
+        ));
     }
-    if without_begin || response.failed_check.is_some() {
+    if without_begin {
         return Ok(JsonResponse::ok(Some(index), response));
     }
 

@@ -6,7 +6,7 @@
 use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_cipher::own_key_id_of;
 use zephyrfs_proto::coordinator::FileSummary;
-use zephyrfs_proto::rest::UploadChecks;
+use zephyrfs_proto::coordinator::WriteRules;
 
 use crate::put::options::StoreOptions;
 use crate::transfer::Transfer;
@@ -91,7 +91,7 @@ impl Transfer {
             let sample = match self
                 .api
                 .files(prefix)
-                .with_page_size(UploadChecks::KEY_SAMPLE)
+                .with_page_size(WriteRules::KEY_SAMPLE)
                 .first_items()
                 .await
             {

@@ -416,16 +416,6 @@ impl PolicyComparison {
     pub async fn read(api: &Api, source: &str, target: &str) -> Result<Self, ClientError> {
         let listed = unless_forbidden(api.policies().await)?;
         let mut policies = Policies::new(&listed.unwrap_or_default().items);
-        // Coordinators up to 0.18 do not list the policies above a caller's prefixes, but their limits reveal this setting.
-        for id in BTreeSet::from([source, target]) {
-            if id.is_empty() || policies.effective(&compared(id), Setting::Encryption) != Some(0) {
-                continue;
-            }
-            let limits = unless_forbidden(api.upload_limits(Some(id)).await)?;
-            if limits.is_some_and(|limits| limits.requires_encryption) {
-                policies.set(&compared(id), Setting::Encryption, 1);
-            }
-        }
         if !policies.by_prefix.is_empty()
             && let Some(cluster) = unless_forbidden(api.cluster_status().await)?
         {

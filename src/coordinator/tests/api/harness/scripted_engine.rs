@@ -32,8 +32,6 @@ pub(crate) struct Script {
     pub(crate) leader: Option<&'static str>,
     /// Raft term.
     pub(crate) term: u64,
-    /// Data version of the cluster.
-    pub(crate) version: Version,
     /// Address of the leader for clients.
     pub(crate) leader_address: Option<&'static str>,
     /// Reason why this replica is not ready.
@@ -99,7 +97,6 @@ impl ScriptedEngine {
                 not_ready: None,
                 stalled: None,
                 waits_for_leader: false,
-                version: Version::NEWEST,
                 loses_writes: false,
                 scan_hangs: false,
                 file_lists_hang: false,
@@ -434,7 +431,7 @@ impl Engine for ScriptedEngine {
             ],
             not_ready: script.not_ready.map(str::to_owned),
             version: ClusterVersion {
-                current: script.version,
+                current: Version::NEWEST,
                 pending: None,
             },
             ..EngineStatus::default()

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use super::{Scene, healthy};
 use crate::copies::Condition;
 use crate::directory::ListedReplica;
-use crate::health::{KeyFacts, ProblemKind, Readiness, is_nearly_full};
+use crate::health::{KeyFacts, ProblemKind, is_nearly_full};
 use crate::repair::{PendingWork, TaskClass};
 use crate::row::{Announcement, DiskEvidence};
 use crate::test_nodes::{NOW, TestNode, basic_node, seconds_ago, store, volunteer};
@@ -468,13 +468,6 @@ fn rows_of_history() -> Vec<Row> {
 
 fn rows_of_keys() -> Vec<Row> {
     let with = |keys| healthy().with(|scene| scene.keys = keys);
-    let waiting = |has_content, old_callers: &[&str]| {
-        with(KeyFacts::Waiting(Readiness {
-            watching_since: seconds_ago(60),
-            old_callers: old_callers.iter().map(ToString::to_string).collect(),
-            has_content,
-        }))
-    };
     let encrypting = |locked: &[&str]| {
         with(KeyFacts::Encrypting {
             locked: locked.iter().map(ToString::to_string).collect(),
@@ -486,17 +479,10 @@ fn rows_of_keys() -> Vec<Row> {
             with(KeyFacts::NoRecoveryKey),
             ["no_recovery_key, 1: Storage nodes can read new files, because the cluster has no recovery key"],
         ),
-        row(waiting(false, &[]), []),
         row(
-            waiting(true, &[]),
+            with(KeyFacts::Waiting),
             [
-                "encryption_waits, 1: New files stay plain until no old client has called for a week: 7 days left",
-            ],
-        ),
-        row(
-            waiting(false, &["gateway 0.19 at ::1"]),
-            [
-                "old_clients, 1: Storage nodes can read new files, because some callers could not read encrypted ones: gateway 0.19 at ::1",
+                "encryption_waits, 1: Storage nodes can read new files, because a cluster with public folders does not encrypt by itself",
             ],
         ),
         row(encrypting(&[]), []),

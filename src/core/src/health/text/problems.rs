@@ -75,7 +75,6 @@ impl Problem {
                     recovery_keys.join(" or ")
                 )
             }
-            Details::Callers(callers) => callers.join(", "),
             Details::DaysLeft(days) => format!("{} left", counted(*days, "day")),
             Details::Links(links) => describe_links(links.iter()).join("; "),
             Details::Certificates(certificates) => first_names(certificates),
@@ -214,10 +213,9 @@ impl ProblemKind {
             Self::NoRecoveryKey => {
                 "Storage nodes can read new files, because the cluster has no recovery key"
             }
-            Self::OldClients => {
-                "Storage nodes can read new files, because some callers could not read encrypted ones"
+            Self::EncryptionWaits => {
+                "Storage nodes can read new files, because a cluster with public folders does not encrypt by itself"
             }
-            Self::EncryptionWaits => "New files stay plain until no old client has called for a week",
             Self::TooFewNodes => "New files get too few copies",
             Self::AllNodesSleep => "All storage nodes may sleep, so files can be unreadable at times",
             Self::NodesAsleep => "Storage nodes are asleep or paused, as announced",
@@ -281,7 +279,7 @@ impl ProblemKind {
                  keep their times, versions and links."
             }
             Self::PlainContentPermitted => {
-                "Once no client of 0.19 reads such a folder, encrypt it with `coordinator key rotate FOLDER \
+                "Once all readers of such a folder can decrypt, encrypt it with `coordinator key rotate FOLDER \
                  --include-plain`, and unset the encryption in its policy."
             }
             Self::HistoryBudgetFull | Self::SharedHistoryFull => {
@@ -432,12 +430,8 @@ impl ProblemKind {
                 "Run `coordinator cluster complete`, or `coordinator key create FILE` without a cluster folder. Give every \
                  replica that key as backup.recovery_key_file, and keep a copy elsewhere."
             }
-            Self::OldClients => {
-                "Upgrade them to 0.20, and give gateways that serve public files a token of the role gateway. Encryption \
-                 begins a week after their last call, or at once with `coordinator key begin`."
-            }
             Self::EncryptionWaits => {
-                "Clients and gateways of 0.19 cannot read encrypted files. If all are upgraded, run `coordinator key begin`."
+                "Give each gateway that serves public files a credential with the role gateway. Then run `coordinator key begin`."
             }
             Self::TooFewNodes => "Repair adds the others when enough nodes are in service.",
             Self::AllNodesSleep => "Add two nodes that stay on. Repair then gives them a copy of each chunk.",

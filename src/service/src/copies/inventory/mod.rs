@@ -382,8 +382,7 @@ impl Inventory {
         held: &[HeldChunk],
         shard_bytes: &[Option<i64>],
     ) -> Result<Vec<HeldChunk>, ServiceError> {
-        let recordable = validate::recordable(held.to_vec(), self.base.rules_context().version);
-        let command = self.command(recordable, Vec::new());
+        let command = self.command(held.to_vec(), Vec::new());
         let view: View = self
             .base
             .view("the chunks", command.reads(), local_at(self.index), None)

@@ -3,7 +3,6 @@
 mod tasks;
 
 use zephyrfs_core::command::{HeldChunk, LocationChange, PAGE, Verification};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::{ChunkId, ContentHash, NodeId};
 use zephyrfs_core::row::{Cause, Form, Shard, ShardSet};
 use zephyrfs_proto::coordinator as wire;
@@ -104,14 +103,6 @@ pub(crate) fn held_chunks(
         });
     }
     Ok(held)
-}
-
-/// Leaves out the further shards until the cluster's data version can record them. A later inventory reports them again.
-pub(crate) fn recordable(mut held: Vec<HeldChunk>, version: Version) -> Vec<HeldChunk> {
-    if version < Version::FURTHER_SHARDS {
-        held.iter_mut().for_each(|held| held.further = ShardSet::EMPTY);
-    }
-    held
 }
 
 fn shard(field: &str, name: &str) -> Result<Shard, ServiceError> {

@@ -8,11 +8,10 @@ mod shared_budget;
 use std::time::{Duration, Instant};
 
 use zephyrfs_core::command::{ApplyPolicies, ChangePolicy};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::retention::Retention;
-use zephyrfs_core::row::{Coverage, Policies, PolicySettings, VersionChange, VersionSettings};
+use zephyrfs_core::row::{Coverage, Policies, PolicySettings};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Millis};
 use zephyrfs_core::{Command, View};
 use zephyrfs_proto::coordinator as wire;
@@ -178,14 +177,6 @@ impl Files {
             self.base.settings().max_nodes_per_chunk,
             request,
         )?;
-        // Before the data version rises, no policy has a budget to clear, and no command can name one.
-        if change.history_budget == Some(None) && !self.base.has_version(Version::BUDGETS) {
-            change.history_budget = None;
-        }
-        let sets_versions = VersionSettings::default().changed(change.versions) != VersionSettings::default();
-        if !sets_versions && !self.base.has_version(Version::LOCKS) {
-            change.versions = VersionChange::default();
-        }
         let idempotency = self.base.idempotency(&context, || {
             Fingerprinter::of("change_policy")
                 .text(&format!("{change:?}"))
@@ -193,11 +184,7 @@ impl Files {
         })?;
         let old = self.rules(Freshness::default(), deadline).await?;
         let written = change.prefix.clone();
-        prefix::resolve(
-            &mut change,
-            &old.value.policies,
-            self.base.rules_context().records_coverage(),
-        )?;
+        prefix::resolve(&mut change, &old.value.policies)?;
         let prefix = change.prefix.clone();
         let new = change.changed(self.base.ids.request(), &old.value, &self.base.rules_context());
         if new.is_ok() && change.coverage == Coverage::Name {
@@ -275,8 +262,7 @@ impl Files {
         let max_copies = self.base.settings().max_nodes_per_chunk;
         let mut change = validate::policy_change(&self.base.limits, max_copies, request)?;
         let policies = self.base.policies(Freshness::default(), context.deadline).await?;
-        let records_coverage = self.base.rules_context().records_coverage();
-        prefix::resolve(&mut change, &policies.value, records_coverage)?;
+        prefix::resolve(&mut change, &policies.value)?;
         Ok(change)
     }
 
@@ -352,9 +338,6 @@ impl Files {
 
     /// Lets the policies of earlier releases cover the ids that look like their prefixes.
     async fn extend_to_other_forms(&self, policies: &Policies) -> Result<(), ServiceError> {
-        if !self.base.has_version(Version::UNICODE_FORMS) {
-            return Ok(());
-        }
         for prefix in policies.0.keys() {
             if policies.extends_by_itself(prefix) {
                 let change = ChangePolicy {

@@ -17,20 +17,9 @@ fn refuse<T>(reason: String) -> Result<T, ServiceError> {
     Err(ServiceError::ClusterRefused { reason })
 }
 
-/// Replaces the prefix of a request by that of its policy. `records_coverage` is false until the data version has risen.
-pub(super) fn resolve(
-    change: &mut ChangePolicy,
-    policies: &Policies,
-    records_coverage: bool,
-) -> Result<(), ServiceError> {
+/// Replaces the prefix of a request by that of its policy.
+pub(super) fn resolve(change: &mut ChangePolicy, policies: &Policies) -> Result<(), ServiceError> {
     let (start, coverage) = meaning(change, policies)?;
-    if coverage == Coverage::Name && !records_coverage {
-        let name = &change.prefix;
-        return refuse(format!(
-            "there is no policy {name}, and creating it needs data version 17; until the upgrade is complete, write {name}/ \
-             for the folder, or {name}* for all ids that start like this"
-        ));
-    }
     // A raw `photos` would also publish `photos-private/`.
     let is_folder = start.ends_with('/') && !start.trim_matches('/').is_empty();
     if change.public.flatten() > Some(Publicity::Off) && !is_folder {
@@ -40,9 +29,7 @@ pub(super) fn resolve(
         );
     }
     change.prefix = policies.spelling_of(&start);
-    if records_coverage {
-        change.coverage = coverage;
-    }
+    change.coverage = coverage;
     Ok(())
 }
 
@@ -78,7 +65,7 @@ fn meaning(change: &ChangePolicy, policies: &Policies) -> Result<(String, Covera
                     "there is a policy for {start}; write {start} to change it, or remove it before you set one for {start}*"
                 ));
             }
-            // Gateways of 0.19 end a rule without saying that it is one.
+            // A request may end a rule without saying that it is one.
             let coverage = if change.is_lifecycle_rule {
                 Coverage::Start
             } else {
@@ -99,7 +86,7 @@ mod tests {
 
     use super::resolve;
 
-    fn resolved(written: &str, records_coverage: bool) -> Option<(String, Coverage)> {
+    fn resolved(written: &str) -> Option<(String, Coverage)> {
         let mut policies = Policies::default();
         for (start, coverage) in [("old", Start), ("old/*", Start), ("raw", Raw), ("named/", Name)] {
             let mut row = PolicyRow::new(RequestId::from_bytes([0; 16]));
@@ -111,7 +98,7 @@ mod tests {
             prefix: written.to_owned(),
             ..ChangePolicy::default()
         };
-        resolve(&mut change, &policies, records_coverage).ok()?;
+        resolve(&mut change, &policies).ok()?;
         Some((change.prefix, change.coverage))
     }
 
@@ -131,22 +118,11 @@ mod tests {
             ("named", "named/", Start),
             ("named/", "named/", Start),
         ] {
-            assert_eq!(
-                resolved(written, true),
-                Some((start.to_owned(), coverage)),
-                "{written}"
-            );
+            assert_eq!(resolved(written), Some((start.to_owned(), coverage)), "{written}");
         }
         for ambiguous in ["raw", "named*"] {
-            assert_eq!(resolved(ambiguous, true), None, "{ambiguous}");
+            assert_eq!(resolved(ambiguous), None, "{ambiguous}");
         }
-    }
-
-    #[test]
-    fn older_data_version_takes_no_new_name() {
-        assert_eq!(resolved("new", false), None);
-        assert_eq!(resolved("new*", false), Some(("new".to_owned(), Start)));
-        assert_eq!(resolved("old", false), Some(("old".to_owned(), Start)));
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use zephyrfs_core::Command;
 use zephyrfs_core::command::ChangePolicy;
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::placement::shared_history_budget;
 use zephyrfs_core::row::Policies;
 use zephyrfs_core::units::ByteSize;
@@ -20,9 +19,6 @@ const TOLERANCE: u64 = 50;
 impl Files {
     /// Lets the shared budget follow the size of the network. Creating it starts the counting of all history.
     pub(super) async fn adjust_shared_budget(&self, policies: &Policies) -> Result<(), ServiceError> {
-        if !self.base.has_version(Version::BUDGETS) {
-            return Ok(());
-        }
         let nodes = self.placement.cached_node_map(None).await?;
         let copies = policies
             .copies(&"".into())

@@ -1,7 +1,6 @@
 //! Checks what requests ask for in locks, and changes them.
 
 use zephyrfs_core::command::{ChangeLock, NewVersion};
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::row::{Authority, LockMode};
@@ -67,8 +66,7 @@ impl Files {
     ) -> Result<Option<Box<NewVersion>>, ServiceError> {
         let Some(request) = request else { return Ok(None) };
         if request.retention.is_none() && !request.is_held {
-            // Before that data version, no folder has versioning.
-            return Ok(self.base.has_version(Version::LOCKS).then(Box::default));
+            return Ok(Some(Box::default()));
         }
         require_deleter("lock", file.parts().0, context)?;
         Ok(Some(Box::new(NewVersion {

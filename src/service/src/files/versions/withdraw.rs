@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use zephyrfs_core::Command;
-use zephyrfs_core::command::{DeleteFile, Position, WithdrawVersion};
-use zephyrfs_core::encoding::Version;
+use zephyrfs_core::command::{Position, WithdrawVersion};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::row::{Authority, VersionId};
@@ -136,11 +135,6 @@ impl Files {
             hidden.extend(stack.hidden().iter().filter(|_| is_null).cloned());
         }
         *top = newest.first().cloned();
-        // Before data version 17, no file has a second version.
-        if !self.base.has_version(Version::LOCKS) {
-            let keep_for = self.keep_for();
-            return Ok(Command::DeleteFile(DeleteFile { file, keep_for }));
-        }
         Ok(Command::WithdrawVersion(WithdrawVersion {
             version: target.seen(),
             position: Position::of(target, &newest),

@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_proto::coordinator as wire;
@@ -66,11 +65,6 @@ impl Nodes {
             }
         }
         window.accept(beats).await
-    }
-
-    /// Returns true if heartbeats can change the connectivity of nodes. Replicas of 0.19 could not apply that.
-    pub fn records_connectivity(&self) -> bool {
-        self.base.has_version(Version::CONNECTIVITY)
     }
 
     fn sender_of(&self, report: &mut wire::NodeHeartbeatRequest) -> Result<NodeId, ServiceError> {

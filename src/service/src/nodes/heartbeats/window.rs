@@ -108,7 +108,7 @@ impl<'a> Window<'a> {
         if !self.inactive.is_empty() {
             Box::pin(self.record_inactive()).await;
         }
-        if !self.changed.is_empty() && self.nodes.records_connectivity() {
+        if !self.changed.is_empty() {
             Box::pin(self.record_connectivity()).await;
         }
         if !self.with_tasks.is_empty() {
