@@ -8,7 +8,7 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::impls::{BoxedErrorSource, Entry, EntryPayload, InlineBatch, Vote};
 use openraft::type_config::AsyncRuntime;
 use openraft::vote::RaftLeaderId;
-use openraft::{OptionalSend, RaftTypeConfig};
+use openraft::{ChangeMembers, Membership, OptionalSend, RaftTypeConfig};
 use zephyrfs_core::encoding::{self, DecodeError, EncodeError, Encoded, Version};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_core::{Envelope, Proposal};
@@ -32,7 +32,9 @@ impl<R: AsyncRuntime> RaftTypeConfig for RaftTypes<R> {
     // At most one leader per term, as in the Raft paper.
     type LeaderId = LeaderId<u64, u64>;
     type Vote = Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Self::D, Self::NodeId, Self::Node>;
+    type Membership = Membership<u64, Peer>;
+    type MembershipEdit = ChangeMembers<u64, Peer>;
+    type Payload = EntryPayload<Self::D, Self::Membership>;
     type Entry = Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = R;
     type Responder<T>

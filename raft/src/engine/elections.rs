@@ -102,30 +102,36 @@ impl<R: AsyncRuntime> RaftEngine<R> {
 
     /// Answers whether this replica would vote for a candidate. Changes nothing.
     pub(super) async fn handle_pre_vote(&self, request: VoteRequest<RaftTypes<R>>) -> VoteResult<R> {
-        let is_leased = self.is_leased().await?;
+        let is_leased = self.is_leased(&self.current_vote().await?);
         let mut own = self.raft.pre_vote(request.clone()).await?;
         // openraft's rule, with the lease in effect instead of its upper bound.
         own.vote_granted = !is_leased && request.last_log_id >= own.last_log_id && request.vote >= own.vote;
         Ok(own)
     }
 
-    pub(super) async fn handle_vote(&self, mut request: VoteRequest<RaftTypes<R>>) -> VoteResult<R> {
-        if !request.leadership_transfer && self.is_leased().await? {
+    /// Votes for a candidate, or refuses it. The lease does not apply to a leadership transfer.
+    pub(super) async fn handle_vote(
+        &self,
+        mut request: VoteRequest<RaftTypes<R>>,
+        is_transfer: bool,
+    ) -> VoteResult<R> {
+        let current = self.current_vote().await?;
+        if !is_transfer && self.is_leased(&current) {
             let mut own = self.raft.pre_vote(request).await?;
             own.vote_granted = false;
             return Ok(own);
         }
         // This makes openraft skip its lease, and no other check.
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = Some(current.vote);
         self.raft.vote(request).await
     }
 
     /// Returns true if the leader was active so recently that candidates are refused. The lease ends before the
     /// election timer of any replica with the same timeouts.
-    async fn is_leased(&self) -> Result<bool, Fatal<RaftTypes<R>>> {
-        let CurrentVote { vote, age, role } = self.current_vote().await?;
+    fn is_leased(&self, current: &CurrentVote<R>) -> bool {
+        let CurrentVote { vote, age, role } = *current;
         let lease = self.timeouts.election().0.max(self.leader_grace());
-        Ok(vote.committed && age < lease || role == ServerState::Leader && self.has_quorum())
+        vote.committed && age < lease || role == ServerState::Leader && self.has_quorum()
     }
 
     /// Time that an elected leader gets in addition to the election timeout. It covers short pauses of a process, which do

@@ -4,18 +4,23 @@ use std::sync::Arc;
 
 use futures::channel::mpsc;
 use futures::{SinkExt, StreamExt};
+use openraft::LogId;
 use openraft::async_runtime::WatchReceiver;
+use openraft::error::{Fatal, RaftError};
+use openraft::raft::AppendEntriesRequest;
 use openraft::storage::Snapshot;
 use openraft::type_config::AsyncRuntime;
+use openraft::type_config::alias::{LogIdOf, SnapshotOf, VoteOf};
 use zephyrfs_proto::peer::install_reply::Step as ReplyStep;
 use zephyrfs_proto::peer::install_request::Step;
 use zephyrfs_proto::peer::{Ballot, InstallReply, InstallRequest, InstallStart};
 
 use super::RaftEngine;
 use crate::disk::DatabaseKind;
-use crate::machine::{Position, ReceiveError, SnapshotId};
+use crate::machine::{Position, ReceiveError, SnapshotId, SnapshotView};
 use crate::peers::{PeerError, Replies, Requests, wire};
 use crate::state::LogIdRecord;
+use crate::types::RaftTypes;
 
 /// A snapshot that did not fit.
 #[derive(Debug, Clone, Copy)]
@@ -116,6 +121,12 @@ impl<R: AsyncRuntime> RaftEngine<R> {
             term: last.term,
             index: last.index,
         });
+        // openraft panics on these.
+        if !vote.committed || applied.is_some_and(|applied| applied.term > vote.leader_id.term) {
+            return Err(wire::malformed(
+                "its ballot is not that of a leader with this snapshot",
+            ));
+        }
         if applied.is_some_and(|applied| applied.index <= self.applied_index()) {
             // The state already includes this snapshot, possibly from an attempt whose reply was lost.
             let ours = self.raft.server_metrics().borrow_watched().vote;
@@ -169,11 +180,54 @@ impl<R: AsyncRuntime> RaftEngine<R> {
         let index = meta.last_log_id.map(|last| last.index);
         tracing::info!(index, "Installing a snapshot from the leader");
         let installed = self
-            .raft
-            .install_full_snapshot(vote, Snapshot { meta, snapshot: view })
+            .install_snapshot(vote, Snapshot { meta, snapshot: view })
             .await;
-        let response = installed.map_err(|fatal| PeerError::Stopped(fatal.to_string()))?;
-        Ok(wire::ballot::<R>(&response.vote))
+        let own_vote = installed.map_err(|fatal| PeerError::Stopped(fatal.to_string()))?;
+        Ok(wire::ballot::<R>(&own_vote))
+    }
+
+    /// Installs a complete snapshot, unless its sender is no longer the leader. Returns the vote of this replica.
+    pub(crate) async fn install_snapshot(
+        &self,
+        leader: VoteOf<RaftTypes<R>>,
+        snapshot: SnapshotOf<RaftTypes<R>, SnapshotView>,
+    ) -> Result<VoteOf<RaftTypes<R>>, Fatal<RaftTypes<R>>> {
+        if let Some(last) = snapshot.meta.last_log_id {
+            self.truncate_later_terms(leader, last).await?;
+        }
+        Ok(self.raft.install_full_snapshot(leader, snapshot).await?.vote)
+    }
+
+    /// Removes the entries that lie before the end of a snapshot, but have a later term. They cannot be committed. openraft 0.10.2
+    /// looks for a conflict only at the snapshot's last index, and so misses them in a shorter log.
+    async fn truncate_later_terms(
+        &self,
+        leader: VoteOf<RaftTypes<R>>,
+        last: LogIdOf<RaftTypes<R>>,
+    ) -> Result<(), Fatal<RaftTypes<R>>> {
+        let unapplied = self.applied_index() + 1..last.index.min(self.log.last_index() + 1);
+        let conflict = self.raft.with_raft_state(move |state| {
+            let mut entries = unapplied.filter_map(|index| state.log_ids.get(index));
+            entries.find(|entry| entry.leader_id > last.leader_id)
+        });
+        let Some(conflict) = conflict.await? else {
+            return Ok(());
+        };
+        // A follower truncates its log at an entry that the leader contradicts. The reply only says so.
+        let contradiction = AppendEntriesRequest {
+            vote: leader,
+            prev_log_id: Some(LogId::new(last.leader_id, conflict.index)),
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        self.raft
+            .append_entries(contradiction)
+            .await
+            .map(drop)
+            .map_err(|error| match error {
+                RaftError::Fatal(fatal) => fatal,
+                RaftError::APIError(never) => match never {},
+            })
     }
 }
 

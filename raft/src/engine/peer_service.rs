@@ -118,7 +118,8 @@ where
 
     async fn vote(&self, request: VoteRequest) -> Result<VoteReply, PeerError> {
         self.0.routes.check(request.route.as_ref())?;
-        let response = self.0.handle_vote(wire::vote_request_from::<R>(&request)?).await;
+        let asked = wire::vote_request_from::<R>(&request)?;
+        let response = self.0.handle_vote(asked, request.leadership_transfer).await;
         Ok(wire::vote_reply::<R>(&response.map_err(|error| stopped(&error))?))
     }
 

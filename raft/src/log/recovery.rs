@@ -70,7 +70,9 @@ pub(crate) fn recover<R: AsyncRuntime>(
     if stored.purged.map(|purged| purged.index) > applied.map(|applied| applied.index) {
         return Err(StoreError::OlderState { path });
     }
-    let last = last_stored.max(applied).ok_or_else(nothing)?;
+    // By index: after a snapshot, a shorter log may still end with an uncommitted entry of a later term.
+    let ahead_of_log = applied.filter(|applied| Some(applied.index) > last_stored.map(|last| last.index));
+    let last = ahead_of_log.or(last_stored).ok_or_else(nothing)?;
     let members = membership.iter().flat_map(|membership| &membership.members);
     let mut left_behind: Vec<String> = members
         .filter(|(id, ..)| *id != identity.raft_id)
@@ -98,7 +100,7 @@ pub(crate) fn recover<R: AsyncRuntime>(
             raft_id: identity.raft_id,
             term: last.leader_id.term.max(voted_in) + 1,
             // A state that is ahead of the log leaves a gap, which counts as purged.
-            purged: applied.filter(|_| applied > last_stored),
+            purged: ahead_of_log,
             last_index: last.index,
         };
         new_cluster.write(&mut journal, peer)?;

@@ -136,12 +136,6 @@ impl<R: AsyncRuntime> LogStore<R> {
         self.save(Change::Nothing).await
     }
 
-    /// Term and raft id of the last vote.
-    pub(crate) fn ballot(&self) -> Option<(u64, u64)> {
-        let vote = self.shared.tail().vote?;
-        Some((vote.leader_id.term, vote.leader_id.voted_for))
-    }
-
     /// Last entry, durable or not.
     pub(crate) fn last_log_id(&self) -> Option<LogId<R>> {
         self.shared.tail().last
@@ -186,7 +180,7 @@ impl<R: AsyncRuntime> LogStore<R> {
     }
 
     /// Checks the entries that are needed for a start. `applied` is the last entry that the state on disk contains. If it or an
-    /// earlier one is damaged, all of these are purged.
+    /// earlier one is damaged, or if the log ends before it, all of these are purged.
     ///
     /// # Errors
     /// Describes the damage if an entry is only in the log, or why the log cannot be read.
@@ -194,6 +188,10 @@ impl<R: AsyncRuntime> LogStore<R> {
         let mut reader = LogReader::new(Arc::clone(&self.shared), self.stored.clone());
         reader.verify_from(applied.map_or(0, |applied| applied.index + 1))?;
         let Some(applied) = applied else { return Ok(()) };
+        if self.last_index() < applied.index {
+            // A crash came between a snapshot and its purge. openraft misses that if the log ends in a later term than the snapshot.
+            return self.purge_applied(applied).await;
+        }
         if let Err(source) = reader.read_leaders().await {
             // Only damage is a reason to remove entries.
             if self.damaged_index().is_none() {
@@ -203,15 +201,19 @@ impl<R: AsyncRuntime> LogStore<R> {
                     source,
                 });
             }
-            tracing::info!(
-                through = applied.index,
-                "Removing old entries from the Raft log; the state contains them"
-            );
-            let applied = log_id_from_record::<R>(applied);
-            self.shared.tail_mut().purge(applied);
-            self.save(Change::Purge(applied)).await?;
+            return self.purge_applied(applied).await;
         }
         Ok(())
+    }
+
+    async fn purge_applied(&self, applied: LogIdRecord) -> Result<(), StoreError> {
+        tracing::info!(
+            through = applied.index,
+            "Removing old entries from the Raft log; the state contains them"
+        );
+        let applied = log_id_from_record::<R>(applied);
+        self.shared.tail_mut().purge(applied);
+        self.save(Change::Purge(applied)).await
     }
 
     /// Bytes appended since this was last asked, roughly.

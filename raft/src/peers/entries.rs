@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -19,31 +18,10 @@ use super::batch_limit::BatchLimit;
 use super::network::{AppendResult, PeerLink, rpc_error};
 use super::unacknowledged::Unacknowledged;
 use super::wire;
-use crate::log::LogStore;
 use crate::types::RaftTypes;
 
 /// A follower hears of a commit at most this much later. Its linearizable reads wait for it.
 const MAX_COMMIT_DELAY: Duration = Duration::from_millis(1);
-
-/// Ends the stream of requests when this replica is no longer the leader that started it.
-///
-/// openraft checks this only after reading the log, which a new leader may have truncated before the entry to read.
-fn while_leader<R, S>(
-    mut input: S,
-    log: LogStore<R>,
-) -> impl Stream<Item = S::Item> + Send + Unpin + use<R, S>
-where
-    R: AsyncRuntime,
-    S: Stream<Item: Send> + OptionalSend + Unpin + 'static,
-{
-    let leader = log.ballot();
-    futures::stream::poll_fn(move |context| {
-        if log.ballot() != leader {
-            return Poll::Ready(None);
-        }
-        input.poll_next_unpin(context)
-    })
-}
 
 /// Drops requests that only announce a commit if another request follows immediately, because that one announces it too. Under
 /// load, this is half of all requests.
@@ -106,14 +84,13 @@ impl<R: AsyncRuntime> PeerLink<R> {
     where
         S: Stream<Item = AppendEntriesRequest<RaftTypes<R>>> + OptionalSend + Unpin + 'static,
     {
-        self.back_off().await;
         let state = Arc::new(StreamState {
             limit: Arc::clone(&self.limit),
             acknowledged: Semaphore::new(1),
             is_purged: AtomicBool::new(false),
             unacknowledged: Unacknowledged::new(self.log.meter().clone(), self.peer.name.clone()),
         });
-        // Requests that wait for an acknowledgement can hold a lock of openraft, which the next stream needs.
+        // Otherwise a request that waits for an acknowledgement would keep the stream open after its replies are dropped.
         let state = scopeguard::guard(state, |state| state.acknowledged.close());
         let replies = match self.check_not_replaced() {
             Ok(()) => {
@@ -124,10 +101,7 @@ impl<R: AsyncRuntime> PeerLink<R> {
         };
         self.record(&replies);
         if replies.is_err() {
-            self.failures = self.failures.saturating_add(1);
             state.limit().reset();
-        } else {
-            self.failures = 0;
         }
         let at_end = Arc::clone(&state);
         let replies = replies?.map(move |reply| {
@@ -158,10 +132,16 @@ impl<R: AsyncRuntime> PeerLink<R> {
         S: Stream<Item = AppendEntriesRequest<RaftTypes<R>>> + OptionalSend + Unpin + 'static,
     {
         let (log, routes, target) = (self.log.clone(), Arc::clone(&self.routes), self.target);
-        let input = while_leader(merge_commits::<R, S>(input), log.clone());
+        let input = merge_commits::<R, S>(input);
         futures::stream::unfold((input, None), move |(mut input, rest)| {
             let (state, log, routes) = (Arc::clone(&state), log.clone(), Arc::clone(&routes));
             async move {
+                // Before the next request is taken: until a reply has arrived, openraft delays it by its backoff.
+                let limit = *state.limit();
+                if limit.is_limited() {
+                    // `record` returns the permit.
+                    state.acknowledged.acquire().await.ok()?.forget();
+                }
                 let mut request: AppendEntriesRequest<RaftTypes<R>> = match rest {
                     Some(rest) => rest,
                     None => input.next().await?,
@@ -171,11 +151,6 @@ impl<R: AsyncRuntime> PeerLink<R> {
                 if request.entries.is_empty() && is_missing {
                     state.is_purged.store(true, Ordering::Relaxed);
                     return None;
-                }
-                let limit = *state.limit();
-                if limit.is_limited() {
-                    // `record` returns the permit.
-                    state.acknowledged.acquire().await.ok()?.forget();
                 }
                 let batch = limit.take_batch::<R>(&mut request);
                 let message = wire::append_request::<R>(routes.route_to(target), &batch)

@@ -10,10 +10,10 @@ use futures::future::BoxFuture;
 use futures::stream::{BoxStream, Stream};
 use openraft::async_runtime::Select2;
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::RPCOption;
+use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    self, AppendEntriesRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::type_config::AsyncRuntime;
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
@@ -37,11 +37,8 @@ use crate::log::LogStore;
 use crate::machine::SnapshotView;
 use crate::types::{Peer, RaftTypes};
 
-/// Delay before openraft may retry a snapshot for a replaced replica.
-const REPLACED_RETRY: Duration = Duration::from_millis(500);
-
 /// A follower's reply to entries, in openraft's types.
-pub(super) type AppendResult<R> = Result<StreamAppendResult<RaftTypes<R>>, RPCError<RaftTypes<R>>>;
+pub(super) type AppendResult<R> = Result<raft::AppendResult<RaftTypes<R>>, RPCError<RaftTypes<R>>>;
 
 /// Creates the links to peers that openraft requests.
 pub(crate) struct PeerNetwork<R: AsyncRuntime> {
@@ -70,7 +67,6 @@ impl<R: AsyncRuntime> PeerNetwork<R> {
             stalled_ms: Arc::clone(&self.stalled_ms),
             connections: Connections::new(&self.transport, lane),
             votes: Arc::clone(&self.votes),
-            failures: 0,
             limit: Arc::default(),
             heartbeats: HeartbeatStream::default(),
         }
@@ -106,20 +102,11 @@ pub(crate) struct PeerLink<R: AsyncRuntime> {
     stalled_ms: Arc<AtomicU32>,
     connections: Connections,
     votes: Arc<Connections>,
-    /// Number of consecutive attempts to open a stream that failed.
-    pub(super) failures: u32,
     pub(super) limit: Arc<Mutex<BatchLimit>>,
     heartbeats: HeartbeatStream,
 }
 
 impl<R: AsyncRuntime> PeerLink<R> {
-    /// Waits after failures, with exponential backoff, because openraft starts the next stream immediately.
-    pub(super) async fn back_off(&self) {
-        if self.failures > 0 {
-            R::sleep(retry_delay(self.failures)).await;
-        }
-    }
-
     /// Last known address of the peer.
     fn address(&self) -> String {
         self.addresses.find(self.target, &self.peer.address)
@@ -227,11 +214,16 @@ pub(super) fn rpc_error<R: AsyncRuntime>(error: PeerError) -> RPCError<RaftTypes
 impl<R: AsyncRuntime> RaftNetworkV2<RaftTypes<R>> for PeerLink<R> {
     type SnapshotData = SnapshotView;
 
+    /// A follower that returns gets its entries soon. Snapshots cost more to start, and keep openraft's longer delays.
+    fn backoff(&self) -> Option<Backoff> {
+        (self.lane == ConnectionPurpose::Log).then(|| Backoff::new((1..=u32::MAX).map(retry_delay)))
+    }
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<RaftTypes<R>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<RaftTypes<R>>, RPCError<RaftTypes<R>>> {
+    ) -> AppendResult<R> {
         let requests = futures::stream::iter([request]);
         let mut replies = self.stream_append(requests, option).await?;
         let mut last = None;
@@ -239,7 +231,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<RaftTypes<R>> for PeerLink<R> {
             last = Some(reply?);
         }
         match last {
-            Some(reply) => Ok(reply.into()),
+            Some(reply) => Ok(reply),
             None => Err(rpc_error::<R>(PeerError::Broken(
                 "the stream of log entries ended without an answer".to_owned(),
             ))),
@@ -294,8 +286,6 @@ impl<R: AsyncRuntime> RaftNetworkV2<RaftTypes<R>> for PeerLink<R> {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<RaftTypes<R>>, StreamingError<RaftTypes<R>>> {
         if let Err(error) = self.check_not_replaced() {
-            // openraft retries immediately.
-            R::sleep(REPLACED_RETRY).await;
             return Err(StreamingError::Unreachable(Unreachable::new(&AnyError::new(
                 &error,
             ))));

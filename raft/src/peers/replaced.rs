@@ -83,8 +83,8 @@ impl<I: Instant> ReplacedIds<I> {
 
 #[cfg(test)]
 mod tests {
+    use crate::tests::runtime::{SimInstant, SimRuntime};
     use openraft::type_config::AsyncRuntime;
-    use openraft_rt_sim::{SimInstant, SimRuntime};
 
     use super::{MIN_BACKOFF, ReplacedIds};
 

@@ -4,8 +4,8 @@ use std::io;
 
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use openraft::type_config::AsyncRuntime;
 use openraft::type_config::alias::{LogIdOf, VoteOf};
@@ -145,13 +145,13 @@ pub(crate) fn append_request_from<R: AsyncRuntime>(
 }
 
 /// Converts a reply to log entries to a message.
-pub(crate) fn append_reply<R: AsyncRuntime>(result: &StreamAppendResult<RaftTypes<R>>) -> peer::AppendReply {
+pub(crate) fn append_reply<R: AsyncRuntime>(result: &AppendResult<RaftTypes<R>>) -> peer::AppendReply {
     let outcome = match result {
         Ok(up_to) => append_reply::Outcome::Matching(peer::Matching {
             up_to: up_to.as_ref().map(log_id::<R>),
         }),
-        Err(StreamAppendError::Conflict(at)) => append_reply::Outcome::Conflict(log_id::<R>(at)),
-        Err(StreamAppendError::HigherVote(vote)) => append_reply::Outcome::Higher(ballot::<R>(vote)),
+        Err(AppendError::Conflict { log_id: at, .. }) => append_reply::Outcome::Conflict(log_id::<R>(at)),
+        Err(AppendError::HigherVote(vote)) => append_reply::Outcome::Higher(ballot::<R>(vote)),
     };
     peer::AppendReply {
         outcome: Some(outcome),
@@ -164,14 +164,17 @@ pub(crate) fn append_reply<R: AsyncRuntime>(result: &StreamAppendResult<RaftType
 /// If the message is invalid.
 pub(crate) fn append_reply_from<R: AsyncRuntime>(
     reply: peer::AppendReply,
-) -> Result<StreamAppendResult<RaftTypes<R>>, PeerError> {
+) -> Result<AppendResult<RaftTypes<R>>, PeerError> {
     match reply.outcome.ok_or_else(|| malformed("it is empty"))? {
         append_reply::Outcome::Matching(peer::Matching { up_to }) => {
             Ok(Ok(up_to.as_ref().map(log_id_from::<R>)))
         }
-        append_reply::Outcome::Conflict(at) => Ok(Err(StreamAppendError::Conflict(log_id_from::<R>(&at)))),
+        append_reply::Outcome::Conflict(at) => Ok(Err(AppendError::Conflict {
+            log_id: log_id_from::<R>(&at),
+            hint: None,
+        })),
         append_reply::Outcome::Higher(ballot) => {
-            Ok(Err(StreamAppendError::HigherVote(vote_from::<R>(Some(ballot))?)))
+            Ok(Err(AppendError::HigherVote(vote_from::<R>(Some(ballot))?)))
         }
     }
 }
@@ -185,11 +188,11 @@ pub(crate) fn vote_request<R: AsyncRuntime>(
         route: Some(route),
         ballot: Some(ballot::<R>(&request.vote)),
         last: request.last_log_id.as_ref().map(log_id::<R>),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-/// Converts a vote request from a message.
+/// Converts a vote request from a message. The mark of a leadership transfer is for the engine, which has its own lease.
 ///
 /// # Errors
 /// If the message is invalid.
@@ -200,12 +203,10 @@ pub(crate) fn vote_request_from<R: AsyncRuntime>(
         route,
         ballot,
         last,
-        leadership_transfer,
+        leadership_transfer: _,
     } = request;
     let vote = own_vote_from::<R>(route.as_ref(), *ballot, false)?;
-    let mut asked = VoteRequest::new(vote, last.as_ref().map(log_id_from::<R>));
-    asked.leadership_transfer = *leadership_transfer;
-    Ok(asked)
+    Ok(VoteRequest::new(vote, last.as_ref().map(log_id_from::<R>)))
 }
 
 /// Converts a reply to a vote request to a message.

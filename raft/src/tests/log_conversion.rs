@@ -1,11 +1,11 @@
 //! Creating the journal, for a new replica or from the log of an old release, with power cuts.
 
+use crate::tests::runtime::SimRuntime;
 use openraft::entry::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::AsyncRuntime;
 use openraft::type_config::alias::{EntryOf, VoteOf};
 use openraft::{LogId, RaftLogReader};
-use openraft_rt_sim::SimRuntime;
 
 use super::process::ProcessRuntime;
 use super::simulated_disk::SimulatedDisk;
@@ -124,7 +124,8 @@ fn votes_after_a_kill_during_the_conversion_survive_a_power_cut() {
             log.save_vote(&vote(7)).await.unwrap();
             let mut log = open(&disk.cut_power(changes));
             assert_eq!(content(&mut log).await.entries, before.entries);
-            assert_eq!(log.ballot(), Some((7, 1)), "after {changes} changes");
+            let leader = log.vote().unwrap().leader_id;
+            assert_eq!((leader.term, leader.voted_for), (7, 1), "after {changes} changes");
         });
         changes += 1;
     }

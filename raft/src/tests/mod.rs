@@ -15,6 +15,7 @@ mod panics;
 mod process;
 mod purged;
 mod recovery;
+pub(crate) mod runtime;
 mod simulated_directory;
 mod simulated_disk;
 mod simulation;

@@ -12,9 +12,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use crate::tests::runtime::{SimInstant, SimRuntime};
 use futures::channel::oneshot;
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use parking_lot::{Mutex, MutexGuard};
 
 #[derive(Debug, Default)]

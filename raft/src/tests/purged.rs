@@ -1,10 +1,10 @@
 //! Reading purged and damaged entries.
 
+use crate::tests::runtime::SimRuntime;
 use openraft::entry::EntryPayload;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::type_config::AsyncRuntime;
 use openraft::{LogId, RaftLogReader};
-use openraft_rt_sim::SimRuntime;
 
 use super::process::ProcessRuntime;
 use super::simulated_disk::SimulatedDisk;

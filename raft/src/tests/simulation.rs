@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::tests::runtime::SimRuntime;
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use zephyrfs_core::engine::{Consistency, Engine, Freshness};
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::units::Timestamp;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::error::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use openraft::type_config::AsyncRuntime;
 use openraft::{ChangeMembers, Instant, ServerState};
@@ -196,10 +196,24 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                     .to_owned(),
             });
         }
-        let condition = Precondition::LastMembershipLogId {
-            last_membership_log_id: decided_on.log_id.map(crate::log::log_id_from_record::<R>),
+        let change = async {
+            loop {
+                let condition = Precondition::LastMembershipLogId {
+                    last_membership_log_id: decided_on.log_id.map(crate::log::log_id_from_record::<R>),
+                };
+                match self
+                    .raft
+                    .change_membership_if(change.clone(), false, [condition])
+                    .await
+                {
+                    // A new leader must first commit an entry of its own term, which takes one round trip.
+                    Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                        ChangeMembershipError::UncommittedLeaderLog(_),
+                    ))) => R::sleep(POLL_INTERVAL).await,
+                    result => return result,
+                }
+            }
         };
-        let change = self.raft.change_membership_if(change, false, [condition]);
         match R::timeout(CHANGE_TIMEOUT, change).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) if is_refusal(&error) && self.members().log_id == decided_on.log_id => {
@@ -207,7 +221,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                     reason: format!("the membership was not changed: {error}; check it and try again"),
                 })
             }
-            // A change takes two steps. If the leader is lost between them, the next one makes the second step.
+            // A change may take two steps. If the leader is lost between them, the next one makes the second step.
             Ok(Err(error)) => Err(ClusterError::UnknownOutcome {
                 reason: format!(
                     "the membership change was started but not confirmed ({error}); check whether it was made"

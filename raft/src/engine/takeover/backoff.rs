@@ -45,8 +45,8 @@ impl<I: Instant> TakeoverBackoff<I> {
 
 #[cfg(test)]
 mod tests {
+    use crate::tests::runtime::{SimInstant, SimRuntime};
     use openraft::type_config::AsyncRuntime;
-    use openraft_rt_sim::{SimInstant, SimRuntime};
 
     use super::{MAX_DOUBLINGS, RESET_AFTER, TakeoverBackoff};
 

@@ -73,8 +73,8 @@ impl<I: Instant> Drop for PendingForward<'_, I> {
 mod tests {
     use std::time::Duration;
 
+    use crate::tests::runtime::{SimInstant, SimRuntime};
     use openraft::type_config::AsyncRuntime;
-    use openraft_rt_sim::{SimInstant, SimRuntime};
 
     use super::PendingForwards;
 

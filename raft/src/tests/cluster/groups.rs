@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::tests::runtime::SimRuntime;
 use futures::future::{join, join_all};
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use zephyrfs_core::Command;
 
 use super::committed_log::CommittedLog;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::tests::runtime::SimRuntime;
 use futures::StreamExt;
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt};
 use zephyrfs_proto::peer::{

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::tests::runtime::{SimInstant, SimRuntime};
 use async_trait::async_trait;
 use futures::channel::{mpsc, oneshot};
 use futures::future::{BoxFuture, Either, select};
 use futures::{FutureExt, SinkExt, StreamExt};
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use prost::Message;
 use zephyrfs_proto::peer::{
     AppendReply, AppendRequest, ChangeClusterReply, ChangeClusterRequest, DescribeReply, DescribeRequest,
@@ -19,6 +19,7 @@ use zephyrfs_proto::peer::{
     VoteRequest,
 };
 
+use super::late_replies::delay_while_held;
 use super::network::{Endpoint, Lookup, Network, now};
 use crate::peers::{PeerError, PeerService, Replies, Requests};
 use crate::tests::process::Process;
@@ -284,13 +285,16 @@ impl Link {
         let (download, downloaded) = mpsc::channel(WINDOW);
         let (caller, gone) = oneshot::channel();
         let sending = connection.clone();
-        self.process.spawn(send(requests, sending, upload));
+        // As in HTTP/2, a stream stays open until the caller has dropped both of its directions.
+        let caller = Arc::new(Caller { _gone: caller });
+        let sender = Arc::clone(&caller);
+        self.process
+            .spawn(send(requests, sending, upload).map(|()| drop(sender)));
         let server_side = connection.clone();
         connection.process.spawn(async move {
             let serving = serve(service, uploaded, server_side.clone(), download, call);
             first(serving, server_side.caller_gone(gone)).await;
         });
-        let caller = Caller { _gone: caller };
         let mut replies = receive(connection, downloaded, caller);
         // The response headers come first.
         match replies.next().await {
@@ -393,12 +397,12 @@ async fn serve<Q, A>(
 fn receive<A: Send + 'static>(
     connection: Connection,
     downloaded: mpsc::Receiver<Timed<Result<Reply<A>, PeerError>>>,
-    caller: Caller,
+    caller: Arc<Caller>,
 ) -> futures::stream::BoxStream<'static, Result<Reply<A>, PeerError>> {
     struct ReplyStream<A> {
         connection: Connection,
         replies: mpsc::Receiver<Timed<Result<Reply<A>, PeerError>>>,
-        _caller: Caller,
+        _caller: Arc<Caller>,
     }
     let state = ReplyStream {
         connection,
@@ -431,11 +435,22 @@ fn receive<A: Send + 'static>(
 
 #[async_trait]
 impl PeerService for Link {
-    async fn append(&self, requests: Requests<AppendRequest>) -> Result<Replies<AppendReply>, PeerError> {
-        self.stream(requests, |peer, requests| {
+    async fn append(&self, mut requests: Requests<AppendRequest>) -> Result<Replies<AppendReply>, PeerError> {
+        let link = self.clone();
+        let requests = futures::stream::poll_fn(move |context| {
+            match link.network.preemption(&link.host, &link.address) {
+                Some(preemption) => preemption.run(|| requests.poll_next_unpin(context)),
+                None => requests.poll_next_unpin(context),
+            }
+        });
+        let replies = self.stream(Box::pin(requests), |peer, requests| {
             async move { peer.append(requests).await }.boxed()
-        })
-        .await
+        });
+        Ok(delay_while_held(
+            replies.await?,
+            Arc::clone(&self.network),
+            self.host.clone(),
+        ))
     }
 
     async fn vote(&self, request: VoteRequest) -> Result<VoteReply, PeerError> {

@@ -122,8 +122,9 @@ fn slow_replica_gets_a_snapshot_if_old_entries_are_damaged() {
         }
         let written = sim.status(&leader).applied;
         for name in sim.running() {
-            // Recent entries are in memory until a restart.
-            sim.stop(&name).await;
+            // Recent entries are in memory until a restart. The state must contain all of them, or the damage would be a loss.
+            sim.advance(sim.timing.flush * 4).await;
+            sim.crash(&name, Crash::Kill);
             assert!(sim.disk(&name).damage_old_segments() > 0);
             sim.start(&name).await;
             sim.wait_until("a quorum works", LONG, |sim| sim.leader().is_some())

@@ -70,6 +70,24 @@ pub(super) async fn assert_writable_everywhere(sim: &Simulation, seed: u64) {
 }
 
 #[test]
+fn change_waits_until_a_new_leader_has_committed_an_entry() {
+    each_seed(0..2, |seed| async move {
+        let (sim, first) = ready(seed, 3).await;
+        let next = follower(&sim, &first);
+        // Heartbeats are answered at once, but the first entry of the new term takes a while.
+        for name in sim.names() {
+            sim.slow_disk(&name, 50);
+        }
+        let transfer = ClusterChange::TransferLeader {
+            to: Some(next.clone()),
+        };
+        change(&sim, &first, transfer).await.unwrap();
+        change(&sim, &next, remove(&first)).await.unwrap();
+        assert_eq!(voters(&sim, &next).len(), 2);
+    });
+}
+
+#[test]
 fn replica_with_an_empty_disk_rejoins_under_a_new_id() {
     each_seed(0..3, |seed| async move {
         let (mut sim, leader) = ready(seed, 3).await;

@@ -8,6 +8,7 @@ mod forming;
 mod full_disks;
 mod groups;
 mod invalid_messages;
+mod late_replies;
 mod leader_outage;
 mod leader_reports;
 mod link;
@@ -24,6 +25,7 @@ mod slow_disk;
 mod slow_leader;
 mod slow_lines;
 mod stages;
+mod stale_streams;
 mod uplinks;
 mod versions;
 mod votes;
@@ -32,8 +34,8 @@ mod workload;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
+use crate::tests::runtime::SimRuntime;
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 

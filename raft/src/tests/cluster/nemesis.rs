@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use crate::tests::runtime::{SimInstant, SimRuntime};
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use zephyrfs_core::engine::{ClusterChange, Engine};
 
 use super::committed_log::CommittedLog;
@@ -22,6 +22,7 @@ const RECOVERY: Duration = Duration::from_secs(6);
 enum Undo {
     Start(String),
     Resume(String),
+    ReleaseReplies(String),
     RestoreLinks(Vec<(String, String)>),
 }
 
@@ -41,6 +42,7 @@ impl Faults {
                 Undo::Start(name) if sim.is_running(&name) => {}
                 Undo::Start(name) => sim.start(&name).await,
                 Undo::Resume(name) => sim.resume(&name),
+                Undo::ReleaseReplies(name) => sim.network.release_replies(&name),
                 Undo::RestoreLinks(links) => {
                     for (from, to) in links {
                         sim.network.restore(&from, &to);
@@ -74,7 +76,12 @@ impl Faults {
             _ => any(sim),
         };
         let others = || names.iter().filter(|name| **name != victim);
-        match random_below(sim.random(), 9) {
+        let all_links = || {
+            let both_ways =
+                |other: &String| [(victim.clone(), other.clone()), (other.clone(), victim.clone())];
+            others().flat_map(both_ways).collect()
+        };
+        match random_below(sim.random(), 11) {
             0 => self.crash(sim, &victim, Crash::Kill),
             1 | 2 => self.crash(sim, &victim, Crash::PowerCut),
             3 => {
@@ -84,11 +91,7 @@ impl Faults {
                     }
                 }
             }
-            4 => {
-                let links = others()
-                    .flat_map(|other| [(victim.clone(), other.clone()), (other.clone(), victim.clone())]);
-                self.cut(sim, links.collect());
-            }
+            4 => self.cut(sim, all_links()),
             5 => {
                 let inwards = random_below(sim.random(), 2) == 0;
                 let links = others().map(|other| {
@@ -112,6 +115,15 @@ impl Faults {
             7 => {
                 sim.halt(&victim);
                 self.later(sim, 3_000, Undo::Resume(victim));
+            }
+            kind @ (8 | 9) => {
+                sim.network.hold_replies(&victim);
+                if kind == 9 {
+                    // The replies that arrive meanwhile are released in a later term.
+                    sim.advance(Duration::from_millis(60)).await;
+                    self.cut(sim, all_links());
+                }
+                self.later(sim, 3_000, Undo::ReleaseReplies(victim));
             }
             _ => {
                 let change = ClusterChange::TransferLeader { to: None };

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::tests::runtime::{Preemption, SimInstant, SimRuntime};
 use async_trait::async_trait;
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -48,6 +48,10 @@ struct Inner {
     former_addresses: BTreeMap<String, String>,
     /// Addresses by DNS name.
     names: BTreeMap<String, Vec<String>>,
+    /// Hosts at which the replies to their log entries wait.
+    held_replies: BTreeSet<String>,
+    /// Preemptions of the tasks that send log entries, by sender and receiver.
+    preemptions: BTreeMap<(String, String), Preemption>,
     uplinks: Uplinks,
     /// Added to the delay of every message.
     latency: Duration,
@@ -71,6 +75,8 @@ impl Network {
             powered_off: BTreeSet::new(),
             former_addresses: BTreeMap::new(),
             names: BTreeMap::new(),
+            held_replies: BTreeSet::new(),
+            preemptions: BTreeMap::new(),
             uplinks: Uplinks::default(),
             latency: Duration::ZERO,
         })))
@@ -133,6 +139,34 @@ impl Network {
         let mut inner = self.inner();
         inner.cuts.clear();
         inner.blocked.clear();
+        inner.held_replies.clear();
+        inner.preemptions.clear();
+    }
+
+    /// Keeps the replies to a host's log entries from its process. Those that have reached the host survive a partition.
+    pub(super) fn hold_replies(&self, host: &str) {
+        self.inner().held_replies.insert(host.to_owned());
+    }
+
+    pub(super) fn release_replies(&self, host: &str) {
+        self.inner().held_replies.remove(host);
+    }
+
+    pub(super) fn holds_replies(&self, host: &str) -> bool {
+        self.inner().held_replies.contains(host)
+    }
+
+    /// Preempts the task that sends log entries from one host to another, while it builds a request.
+    pub(super) fn preempt_entries(&self, from: &str, to: &str, preemption: &Preemption) {
+        let link = (from.to_owned(), to.to_owned());
+        self.inner().preemptions.insert(link, preemption.clone());
+    }
+
+    /// Returns the preemption for the log entries that a host sends to an address.
+    pub(super) fn preemption(&self, from: &str, address: &str) -> Option<Preemption> {
+        let inner = self.inner();
+        let to = &inner.endpoints.get(address)?.host;
+        inner.preemptions.get(&(from.to_owned(), to.clone())).cloned()
     }
 
     /// Limits the upload of a host to bytes per second; `None` removes the limit.

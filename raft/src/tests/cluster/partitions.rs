@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::tests::runtime::SimRuntime;
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use rand::RngExt;
 use zephyrfs_core::engine::{Consistency, Engine, EngineError, Freshness};
 

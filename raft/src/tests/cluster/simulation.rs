@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::tests::runtime::SimRuntime;
 use futures::future::BoxFuture;
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
 use zephyrfs_core::encoding::Version;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::tests::runtime::{SimInstant, SimRuntime};
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::{SimInstant, SimRuntime};
 use zephyrfs_testkit::dumps::dumped_rows;
 
 use super::each_seed;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use openraft_rt_sim::SimInstant;
+use crate::tests::runtime::SimInstant;
 
 use super::network::now;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::tests::runtime::SimRuntime;
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use zephyrfs_core::command::RecordConnectivity;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::RequestId;

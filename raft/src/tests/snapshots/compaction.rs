@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::tests::runtime::SimRuntime;
 use futures::executor::block_on;
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::tests::runtime::SimRuntime;
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use super::{
     Content, RECEIVER, SENDER, content, digest, fill, id_of, open, parts_after, receive_parts, threads,

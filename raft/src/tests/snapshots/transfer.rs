@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use crate::tests::runtime::SimRuntime;
 use futures::executor::block_on;
 use futures::{FutureExt, StreamExt};
 use openraft::type_config::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::{Strategy, any, prop_oneof};
 use proptest::test_runner::{Config, TestRunner};
