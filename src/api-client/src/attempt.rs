@@ -8,6 +8,7 @@ use flate2::read::GzDecoder;
 use reqwest::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderName};
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
+use zephyrfs_runtime::duration;
 
 use crate::access::Access;
 use crate::cause::Cause;
@@ -90,7 +91,7 @@ impl Failure {
     }
 
     fn timed_out(limit: Duration) -> Self {
-        let limit = humantime::format_duration(truncate_to_millis(limit));
+        let limit = duration::with_spaces(truncate_to_millis(limit));
         Self::no_response(format!("no response within {limit}"))
     }
 

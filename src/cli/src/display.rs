@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytesize::ByteSize;
 use zephyrfs_core::units::Timestamp;
+use zephyrfs_runtime::UtcTime;
 
 /// Placeholder for a missing value.
 pub const EMPTY: &str = "-";
@@ -35,7 +36,7 @@ pub fn timestamp(at: Timestamp) -> String {
 
 /// Formats a time as RFC 3339 in UTC, in whole seconds.
 pub fn utc(time: SystemTime) -> String {
-    humantime::format_rfc3339_seconds(time).to_string()
+    UtcTime::from(time).rfc3339_seconds()
 }
 
 /// Formats a number of bytes: `4.0 MiB`.
@@ -66,9 +67,9 @@ pub fn duration(seconds: i64) -> String {
 
 /// Formats a duration that the API has sent as text. The API counts in months of 30.44 days, which people would misread.
 pub fn duration_text(sent: &str) -> String {
-    match humantime::parse_duration(sent) {
-        Ok(duration) => zephyrfs_runtime::duration::display(duration),
-        Err(_) => text(sent),
+    match zephyrfs_runtime::duration::parse_formatted(sent) {
+        Some(duration) => zephyrfs_runtime::duration::display(duration),
+        None => text(sent),
     }
 }
 

@@ -23,6 +23,8 @@ mod syncfs;
 pub mod text;
 pub mod threads;
 mod throttle;
+mod utc;
 
 pub use random::Random;
 pub use throttle::Throttle;
+pub use utc::UtcTime;

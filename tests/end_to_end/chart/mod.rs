@@ -8,6 +8,7 @@ use serde_json::Value;
 use zephyrfs_tests::{Engine, Rest, TestRelease, run_to_end, until, until_ok};
 
 use transfers::Transfers;
+use zephyrfs_runtime::UtcTime;
 
 const COORDINATOR: &str = "coordinator";
 const REST_PORT: u16 = 8090;
@@ -173,7 +174,7 @@ async fn until_heartbeats(release: &TestRelease, replica: &str) {
     let since = SystemTime::now();
     let is_alive = |node: &&Value| {
         let heartbeat = node["last_heartbeat"].as_str();
-        let is_new = heartbeat.is_some_and(|time| humantime::parse_rfc3339(time).unwrap() > since);
+        let is_new = heartbeat.is_some_and(|time| UtcTime::parse_rfc3339(time).unwrap() > since.into());
         is_new && node["status"] == "active"
     };
     until_ok("all nodes are active and send heartbeats", async || {

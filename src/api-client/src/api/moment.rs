@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use zephyrfs_runtime::UtcTime;
+
 use crate::Request;
 
 /// The last time that RFC 3339 can express.
@@ -28,7 +30,7 @@ impl Moment {
         match self {
             Self::Time(time) => {
                 let time = (*time).clamp(UNIX_EPOCH, UNIX_EPOCH + LAST_TIME);
-                request.query("at", humantime::format_rfc3339_millis(time).to_string())
+                request.query("at", UtcTime::from(time).rfc3339_millis())
             }
             Self::Ago(age) => request.query("at", format!("{}ms", MAX_AGE.min(*age).as_millis())),
             Self::Pinned(time) => request.query("at", format!("{time}-00:00")),

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use reqwest::StatusCode;
 use reqwest::header::{HeaderMap, RETRY_AFTER};
 use zephyrfs_coding::Shard;
+use zephyrfs_runtime::duration;
 
 use crate::shards::SHARD;
 use crate::transport::{Fault, TransportError};
@@ -110,7 +111,7 @@ impl NodeError {
     pub(super) fn stalled(address: &str, timeout: Duration) -> Self {
         Self::Unreachable {
             address: address.to_owned(),
-            reason: format!("no progress for {}", humantime::format_duration(timeout)),
+            reason: format!("no progress for {}", duration::with_spaces(timeout)),
             obstacle: Obstacle::Stall,
         }
     }

@@ -2,9 +2,8 @@
 //!
 //! Incoming messages are destructured completely, so that a new field does not compile until it is handled.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use zephyrfs_core::units::Timestamp;
+use zephyrfs_runtime::UtcTime;
 
 /// Converts messages to a request with the same fields.
 macro_rules! request {
@@ -79,13 +78,9 @@ pub(crate) trait Converted: Sized {
 
 impl<T> Converted for T {}
 
-/// Latest time that RFC 3339 can represent: the year has four digits.
-const LAST_MILLIS: u64 = 253_402_300_799_999;
-
 /// Formats a time as RFC 3339 in UTC, with milliseconds.
 fn rfc3339(time: Timestamp) -> String {
-    let time = UNIX_EPOCH + Duration::from_millis(time.as_millis().min(LAST_MILLIS));
-    humantime::format_rfc3339_millis(time).to_string()
+    UtcTime::from_millis(time.as_millis()).rfc3339_millis()
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use zephyrfs_core::health::first_names;
 use zephyrfs_proto::rest::ClusterStatus;
+use zephyrfs_runtime::UtcTime;
 use zephyrfs_tls::succession::{is_signed_by, key_id};
 use zephyrfs_tls::{Authority, Issued, REPLICA, Subject, TlsError, from_pem, read_certificates, to_pem};
 
@@ -111,7 +112,7 @@ fn create_successors(folder: &ClusterFolder) -> Result<(), CliError> {
 
 /// Some clients look for an issuer only by its name, so a successor gets another one.
 fn successor(name: &str) -> Result<Issued, TlsError> {
-    let now = humantime::format_rfc3339_millis(SystemTime::now());
+    let now = UtcTime::now().rfc3339_millis();
     Authority::create(&format!("{name} {now}"))
 }
 

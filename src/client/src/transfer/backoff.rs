@@ -5,6 +5,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 use tokio::time::{Instant, sleep};
 use zephyrfs_api_client::{Cause, ClientError};
+use zephyrfs_runtime::duration;
 
 use super::files::Files;
 use super::suspects::NodeFailure;
@@ -34,7 +35,7 @@ impl Backoff {
         let remaining = files.timeout.saturating_sub(now - began.min(busy_since));
         let requested = busy.map(|busy| busy.until - now).min().unwrap_or_default();
         if remaining.is_zero() || requested > remaining {
-            let timeout = humantime::format_duration(files.timeout);
+            let timeout = duration::with_spaces(files.timeout);
             let reasons: Vec<_> = failures.iter().map(|failure| failure.reason.as_str()).collect();
             let attempts = format!(
                 "the storage nodes are busy for longer than the timeout of {timeout} ({})",

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use zephyrfs_api::auth::Gate;
 use zephyrfs_api::metrics::CertificateMetrics;
 use zephyrfs_hub::PublicCertificate;
+use zephyrfs_runtime::UtcTime;
 use zephyrfs_runtime::{Throttle, clock};
 use zephyrfs_server::CertificateReloader;
 use zephyrfs_service::{Joining, OwnAddresses, Service};
@@ -220,7 +221,7 @@ fn warn_before_end(Expiry { certificate, ca }: Expiry, warned_at: &mut Option<Sy
         return;
     }
     *warned_at = Some(now);
-    let date = humantime::format_rfc3339_seconds(end);
+    let date = UtcTime::from(end).rfc3339_seconds();
     if end <= now {
         tracing::error!(%date, file, "A certificate has expired, so connections fail; replace the file, or run `coordinator cluster renew`");
     } else {

@@ -5,13 +5,13 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 use std::{env, io};
 
 use serde::{Deserialize, Serialize};
 use zephyrfs_cli::cluster::{ClusterFolder, Host};
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_hub::{CertificateFolder, CertificateSource};
+use zephyrfs_runtime::UtcTime;
 use zephyrfs_runtime::text;
 use zephyrfs_server::systemd::{is_root, write_if_changed};
 
@@ -116,7 +116,7 @@ impl HubDirectory {
 
     /// Moves everything into a subfolder, and returns that. The directory itself may be a mount point.
     pub(super) fn move_aside(&self) -> Result<PathBuf, CliError> {
-        let now = humantime::format_rfc3339_millis(SystemTime::now());
+        let now = UtcTime::now().rfc3339_millis();
         let aside = self.path.join(format!("before-{now}"));
         let mut entries = self.entries()?;
         // While the settings are here, the command can be repeated.

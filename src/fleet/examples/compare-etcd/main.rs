@@ -52,10 +52,10 @@ struct Options {
     #[arg(long, value_name = "N", default_value = "5")]
     rounds: usize,
     /// Length of the measurement of each load
-    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
     duration: Duration,
     /// Warm-up time of each load before the measurement
-    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = humantime::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration)]
     warm_up: Duration,
     /// Number of repetitions of each kind of leader failure; 0 skips them
     #[arg(long, value_name = "N", default_value = "3")]
@@ -63,6 +63,10 @@ struct Options {
     /// Run only the rows whose names contain this text
     #[arg(long, value_name = "TEXT", default_value = "")]
     only: String,
+}
+
+fn parse_duration(text: &str) -> Result<Duration, &'static str> {
+    zephyrfs_runtime::duration::parse(text).ok_or("write a duration such as 5s")
 }
 
 fn main() -> ExitCode {

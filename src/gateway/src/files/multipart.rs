@@ -13,6 +13,7 @@ use zephyrfs_client::proxy::{Ending, Product, renewal_interval};
 use zephyrfs_proto::coordinator::{
     AbortUploadRequest, ComposeFileRequest, FileAttributes, FileSource, FileSummary,
 };
+use zephyrfs_runtime::UtcTime;
 use zephyrfs_runtime::panics::isolate;
 
 use super::upload::{KeyChoice, in_own_task};
@@ -109,7 +110,7 @@ impl MultipartUpload {
         // Ids sort by time, as S3 lists them.
         let session = format!(
             "{SESSION}{:012x}{:020x}",
-            chrono::Utc::now().timestamp_millis(),
+            UtcTime::now().as_millis(),
             rand::random::<u128>() >> 48
         );
         Self {
@@ -356,7 +357,7 @@ impl MultipartUpload {
     /// Keeps an upload in use from expiring. The session comes last, so that an interrupted renewal is repeated.
     async fn renew(&self, session: &Object) -> Result<()> {
         let limits = self.files.look_up(self.files.api().upload_limits(None)).await?;
-        let age = chrono::Utc::now().timestamp() - session.record.created_at;
+        let age = UtcTime::now().as_seconds() - session.record.created_at;
         if age <= renewal_interval(&limits).as_secs().cast_signed() {
             return Ok(());
         }

@@ -9,6 +9,7 @@ use zephyrfs_client::api::FileVersion;
 use zephyrfs_client::proxy::Layout;
 use zephyrfs_client::{ClientError, EncryptionKey, Moment};
 use zephyrfs_proto::coordinator::{FileRecord, GetFileInfoResponse};
+use zephyrfs_runtime::UtcTime;
 
 use super::{CallerFiles, Digests};
 use crate::failure::{Code, Result};
@@ -116,7 +117,7 @@ impl CallerFiles {
         {
             return Ok(known);
         }
-        let asked_at = chrono::Utc::now().timestamp();
+        let asked_at = UtcTime::now().as_seconds();
         let object = if self.wants_content {
             self.load(Box::pin(self.caller.look_up_to_read(id))).await?
         } else {

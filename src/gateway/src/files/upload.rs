@@ -6,6 +6,7 @@ use zephyrfs_client::proxy::{
 };
 use zephyrfs_client::{EncryptionKey, Outcome};
 use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits, WriteRules};
+use zephyrfs_runtime::UtcTime;
 use zephyrfs_runtime::panics::isolate;
 
 use super::{CallerFiles, Digests, Incoming};
@@ -172,7 +173,7 @@ impl CallerFiles {
         let budget = &self.gateway.budgets.content;
         let declared_size = incoming.expected.size;
         let is_folder = id.ends_with('/') && ending.product == Product::File && declared_size == Some(0);
-        let of_new_folder = is_folder.then(|| attributes_at(&id, chrono::Utc::now().timestamp() * 1_000));
+        let of_new_folder = is_folder.then(|| attributes_at(&id, UtcTime::now().as_seconds() * 1_000));
         let target = StreamTarget {
             id,
             attributes: attributes.or(of_new_folder),

@@ -12,6 +12,7 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use serde::de::DeserializeOwned;
 use zephyrfs_client::proxy::unescape;
 use zephyrfs_client::{Token, escape};
+use zephyrfs_runtime::UtcTime;
 
 use super::address::Address;
 use super::chunked::{self, Trailer};
@@ -156,7 +157,7 @@ impl Call {
         let query = query_of(&request.uri);
         let address = gateway.s3_hosts.address_of(&request)?;
         let is_link = !request.headers.contains_key("authorization");
-        let now = chrono::Utc::now().timestamp();
+        let now = UtcTime::now().as_seconds();
         let (credentials, signatures) = match OldLink::of(&request, &query) {
             Some(link) => {
                 let credentials = credentials_of(gateway, link.key_id).await?;

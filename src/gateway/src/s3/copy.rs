@@ -8,6 +8,7 @@ use axum::response::Response;
 use zephyrfs_client::Cause;
 use zephyrfs_client::proxy::Ending;
 use zephyrfs_proto::coordinator::{ComposeFileRequest, FileSource, NewVersion};
+use zephyrfs_runtime::UtcTime;
 
 use super::address::split;
 use super::call::Call;
@@ -225,7 +226,7 @@ impl Call {
     ) -> Result<Response> {
         let result = Xml::default()
             .digests(digests)
-            .time("LastModified", chrono::Utc::now().timestamp());
+            .time("LastModified", UtcTime::now().as_seconds());
         let response = self.answer("CopyObjectResult", result).await?;
         let response = with_source_version(with_encryption(response, is_encrypted), source)?;
         with_new_version(response, version_id)

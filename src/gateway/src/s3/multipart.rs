@@ -7,6 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use zephyrfs_client::proxy::MAX_BODY_FILE;
 use zephyrfs_proto::coordinator::{NewVersion, UploadSummary};
+use zephyrfs_runtime::UtcTime;
 
 use super::call::{Call, id_of, key_of};
 use super::copy::{COPY_SOURCE, with_source_version};
@@ -126,7 +127,7 @@ impl Call {
         let response = if let Some(source) = &source {
             let result = Xml::default()
                 .digests(&digests)
-                .time("LastModified", chrono::Utc::now().timestamp());
+                .time("LastModified", UtcTime::now().as_seconds());
             with_source_version(self.answer("CopyPartResult", result).await?, source)?
         } else {
             headers_of(&digests)?.into_response()

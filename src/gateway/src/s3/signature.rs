@@ -13,11 +13,11 @@ use std::collections::HashMap;
 
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use chrono::NaiveDateTime;
 use data_encoding::HEXLOWER;
 use percent_encoding::{percent_decode_str, percent_encode, utf8_percent_encode};
 use ring::digest::{SHA256, digest};
 use ring::hmac;
+use zephyrfs_runtime::UtcTime;
 
 use crate::failure::{Code, Failure, Result};
 use crate::files::{COMPONENT, PATH, query_of, set, text};
@@ -186,10 +186,10 @@ impl<'r> Claim<'r> {
     }
 
     fn check_time(&self, now: i64) -> Result<()> {
-        let Ok(signed_at) = NaiveDateTime::parse_from_str(self.time, "%Y%m%dT%H%M%SZ") else {
+        let Some(signed_at) = UtcTime::parse_compact(self.time) else {
             return Code::AccessDenied.fail("x-amz-date must be a time such as 20300131T120000Z");
         };
-        let age = now - signed_at.and_utc().timestamp();
+        let age = now - signed_at.as_seconds();
         if let Some(lifetime) = self.lifetime {
             if lifetime > MAX_LINK_SECONDS {
                 return Code::AccessDenied.fail("a link can be valid for at most seven days");

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use chrono::{DateTime, SecondsFormat};
+use zephyrfs_runtime::UtcTime;
 
 use crate::files::Digests;
 
@@ -108,8 +108,7 @@ impl Xml {
 
 /// Formats a time in Unix milliseconds.
 pub(super) fn time_text(millis: i64) -> String {
-    let time = DateTime::from_timestamp_millis(millis).unwrap_or_default();
-    time.to_rfc3339_opts(SecondsFormat::Millis, true)
+    UtcTime::from_millis(millis).rfc3339_millis()
 }
 
 /// Escapes markup and control characters. A parser would otherwise turn a carriage return in a key into a line feed.

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use zephyrfs_client::api::{FileList, WhyKind};
 use zephyrfs_client::proxy::PolicyComparison;
 use zephyrfs_proto::coordinator::FilePolicy;
+use zephyrfs_runtime::UtcTime;
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
@@ -167,7 +168,7 @@ async fn account(State(gateway): State<Arc<Gateway>>, request: Parts) -> Result<
         "shared_history_budget": policies.shared_history_budget,
         "has_access_keys": gateway.has_key_file,
         // The clock of a browser may be wrong.
-        "now": chrono::Utc::now().timestamp(),
+        "now": UtcTime::now().as_seconds(),
     });
     answer(&files, &account).await
 }

@@ -16,6 +16,7 @@ use zephyrfs_client::Token;
 use zephyrfs_client::proxy::{Condition, Ending};
 use zephyrfs_proto::coordinator::WriteRules;
 use zephyrfs_proto::rest::{CreateLinkRequest, LinkOperation, LinkRecord};
+use zephyrfs_runtime::UtcTime;
 use zephyrfs_runtime::duration;
 use zephyrfs_server::parameters::{Place, Route};
 
@@ -248,7 +249,7 @@ async fn create(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body)
         let record = files.api().create_link(&link).await?;
         return OwnLink::listed(&gateway, record, token.as_ref()).map(Json);
     }
-    let mut expires_at = chrono::Utc::now().timestamp() + seconds;
+    let mut expires_at = UtcTime::now().as_seconds() + seconds;
     if seconds >= 2 * HOUR {
         // The address stays the same for an hour, so that a browser can use the pictures in its cache.
         expires_at -= expires_at % HOUR;

@@ -39,6 +39,7 @@ use crate::gateway::Gateway;
 use crate::secrets::Grant;
 use routes::RouteTable;
 use visitor::Visitor;
+use zephyrfs_runtime::UtcTime;
 
 const FILE_PATH: &str = "/files/{*id}";
 
@@ -107,8 +108,8 @@ fn attachment(name: &str) -> String {
 
 /// Parses `at` as the lists of the coordinator do.
 fn moment_of(text: &str) -> Result<Moment> {
-    if let Ok(time) = chrono::DateTime::parse_from_rfc3339(text.trim()) {
-        return Ok(Moment::Time(time.into()));
+    if let Some(time) = UtcTime::parse_rfc3339(text.trim()).and_then(UtcTime::to_system_time) {
+        return Ok(Moment::Time(time));
     }
     match duration::parse(text) {
         Some(age) => Ok(Moment::Ago(age)),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::http::request::Parts;
 use zephyrfs_client::Token;
 use zephyrfs_proto::rest::{LinkOperation, LinkRecord};
+use zephyrfs_runtime::UtcTime;
 
 use crate::failure::{Code, Failure, Result};
 use crate::files::{CallerFiles, Object, query_of, text};
@@ -121,7 +122,7 @@ impl Visitor {
         };
         let token = gateway
             .secrets
-            .open_link(&link, &grant, chrono::Utc::now().timestamp())?;
+            .open_link(&link, &grant, UtcTime::now().as_seconds())?;
         let mut files = gateway.files(token, request)?;
         // Hashes are compared in constant time.
         let expected = blake3::hash(own_use_mark(gateway, request, &link).as_bytes());
@@ -171,7 +172,7 @@ async fn open_listed(
 ) -> Result<Option<(CallerFiles, LinkRecord)>> {
     let Some(link) = gateway
         .secrets
-        .open_listed_link(link, chrono::Utc::now().timestamp())?
+        .open_listed_link(link, UtcTime::now().as_seconds())?
     else {
         return Ok(None);
     };

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tracing::Level;
+use zephyrfs_runtime::UtcTime;
 
 use super::fields::Fields;
 
@@ -32,6 +33,6 @@ impl Line {
     /// a wrong clock does not break logging.
     pub(crate) fn timestamp(&self) -> String {
         let writable = self.time.clamp(UNIX_EPOCH, UNIX_EPOCH + LAST_SECOND);
-        humantime::format_rfc3339_millis(writable).to_string()
+        UtcTime::from(writable).rfc3339_millis()
     }
 }

@@ -221,7 +221,7 @@ reason: "joined nodes need tls.node_ca_file and tls.node_ca_key_file on every re
             _ if text.is_empty() => Ok(None),
             Some(span) if (Duration::from_secs(1)..=limit).contains(&span) => Ok(Some(span.into())),
             _ => {
-                let limit = humantime::format_duration(limit);
+                let limit = duration::with_spaces(limit);
                 invalid(
                     "away_for",
                     format!("must be a duration from 1s to {limit}, which is `coordinator.max_away`"),

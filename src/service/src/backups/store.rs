@@ -2,7 +2,6 @@
 
 use std::io::Read;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::path::Path;
@@ -11,6 +10,7 @@ use zephyrfs_core::DumpDigest;
 use zephyrfs_core::EncodedRows;
 use zephyrfs_core::row::Timeline;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
+use zephyrfs_runtime::UtcTime;
 
 use super::description::Description;
 use super::dump_file::{DumpEntry, DumpReadError, DumpReader, DumpSummary, DumpWriter, WriteError};
@@ -296,14 +296,13 @@ fn path(name: &str, extension: &str) -> Path {
 
 /// Formats a name such as `coordinator-20260131T120501250Z`.
 fn name_at(now: Timestamp) -> String {
-    use std::fmt::Write as _;
-
-    let time = UNIX_EPOCH + Duration::from_millis(now.as_millis());
-    let mut text = String::new();
+    let time = UtcTime::from_millis(now.as_millis());
     // RFC 3339 has no years of five digits.
-    if write!(text, "{}", humantime::format_rfc3339_millis(time)).is_err() {
-        text = now.as_millis().to_string();
-    }
+    let mut text = if time.is_in_range() {
+        time.rfc3339_millis()
+    } else {
+        now.as_millis().to_string()
+    };
     text.retain(|character| character.is_ascii_alphanumeric());
     format!("coordinator-{text}")
 }
@@ -318,11 +317,8 @@ fn time_in(name: &str) -> Option<Timestamp> {
     for (position, separator) in [(15, '.'), (13, ':'), (11, ':'), (6, '-'), (4, '-')] {
         text.insert(position, separator);
     }
-    let since_epoch = humantime::parse_rfc3339(&text)
-        .ok()?
-        .duration_since(UNIX_EPOCH)
-        .ok()?;
-    Some(Timestamp::from_millis(since_epoch.as_millis().try_into().ok()?))
+    let time = UtcTime::parse_rfc3339(&text)?;
+    Some(Timestamp::from_millis(time.as_millis().try_into().ok()?))
 }
 
 #[cfg(test)]

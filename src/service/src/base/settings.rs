@@ -121,7 +121,8 @@ impl Settings {
     }
 
     pub(crate) fn describe(settings: &DataSettings) -> String {
-        let time = |millis: Millis| humantime::format_duration(Duration::from_millis(millis.get()));
+        let time =
+            |millis: Millis| zephyrfs_runtime::duration::with_spaces(Duration::from_millis(millis.get()));
         let chosen = settings
             .keep_deleted
             .map(|span| format!(", keep_deleted {}", Self::describe_retention(span)));
@@ -141,7 +142,7 @@ impl Settings {
         if span >= DAY && span.as_millis().is_multiple_of(DAY.as_millis()) {
             return format!("{}d", span.as_secs() / DAY.as_secs());
         }
-        humantime::format_duration(span).to_string()
+        zephyrfs_runtime::duration::with_spaces(span)
     }
 
     /// Returns the conditions that stop repair. Nodes count as silent together if they fell silent within a minute, or

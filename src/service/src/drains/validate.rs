@@ -43,7 +43,7 @@ pub(super) fn own_request(change: NodeStateChange, limit: Duration) -> Result<No
         NodeStateChange::CancelDrain => NodeStateChange::CancelLeave,
         NodeStateChange::Drain { .. } => NodeStateChange::Leave,
         NodeStateChange::Maintain { span } if span > Millis::from(limit) => {
-            let limit = humantime::format_duration(limit);
+            let limit = duration::with_spaces(limit);
             return invalid(
                 "for",
                 format!("must be at most {limit}, the operator's `coordinator.max_away`"),

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, SecondsFormat};
 use zephyrfs_core::Rejection;
 use zephyrfs_core::command::PAGE;
 use zephyrfs_core::engine::{At, Page};
@@ -11,6 +10,7 @@ use zephyrfs_core::retention::rank_at;
 use zephyrfs_core::row::{Fate, FileRow};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_proto::coordinator as wire;
+use zephyrfs_runtime::UtcTime;
 use zephyrfs_runtime::duration;
 
 use super::renamed::{ListedRow, Source};
@@ -43,9 +43,7 @@ pub(super) struct Past<'p> {
 }
 
 fn to_text(time: Timestamp) -> String {
-    DateTime::from_timestamp_millis(time.as_millis().cast_signed())
-        .unwrap_or_default()
-        .to_rfc3339_opts(SecondsFormat::Millis, true)
+    UtcTime::from_millis(time.as_millis()).rfc3339_millis()
 }
 
 pub(super) fn gone(prefix: &str, earliest: Timestamp) -> ServiceError {
@@ -85,15 +83,12 @@ impl Files {
     /// Parses a time or an age. An age counts from the time of the cluster, so the client's clock does not matter.
     pub(super) fn moment(&self, text: &str) -> Result<Timestamp, ServiceError> {
         let now = self.base.now();
-        let time = DateTime::parse_from_rfc3339(text.trim())
-            .map(|time| Timestamp::from_millis(time.timestamp_millis().try_into().unwrap_or(0)));
-        if time.is_ok() {
+        let time = UtcTime::parse_rfc3339(text.trim())
+            .map(|time| Timestamp::from_millis(time.as_millis().try_into().unwrap_or(0)));
+        if time.is_some() {
             check_clock(text.trim(), self.base.clock_lead())?;
         }
-        match time
-            .ok()
-            .or_else(|| Some(now.minus(duration::parse(text)?.into())))
-        {
+        match time.or_else(|| Some(now.minus(duration::parse(text)?.into()))) {
             Some(moment) if moment <= now.plus(MAX_AHEAD) => Ok(moment),
             Some(moment) => invalid(
                 "at",

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use chrono::{DateTime, Datelike as _, Timelike as _};
 use zephyrfs_core::NodeMap;
 use zephyrfs_core::health::{
     BackupFacts, Counts, Diagnosis, Facts, HistoryFacts, Month, WatchFacts, diagnose,
@@ -10,6 +9,7 @@ use zephyrfs_core::health::{
 use zephyrfs_core::row::ClusterRow;
 use zephyrfs_core::row::capability::HOST;
 use zephyrfs_core::units::{ByteSize, Millis, Timestamp};
+use zephyrfs_runtime::UtcTime;
 
 use super::Health;
 use crate::repair::RepairStatistics;
@@ -88,13 +88,11 @@ impl Health {
 }
 
 fn month_of(now: Timestamp) -> Month {
-    let day = Millis::from_seconds(24 * 3_600);
-    let time = DateTime::from_timestamp(now.as_unix_seconds(), 0).unwrap_or_default();
-    let today = Millis::from_seconds(time.num_seconds_from_midnight().into());
-    let elapsed = day.times(time.day0()).plus(today);
+    let time = UtcTime::from_seconds(now.as_unix_seconds());
+    let elapsed = Millis::from(time.elapsed_in_month());
     Month {
         elapsed,
-        left: day.times(time.num_days_in_month().into()).minus(elapsed),
+        left: Millis::from(time.month_length()).minus(elapsed),
     }
 }
 

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use zephyrfs_core::command::{ExpireNodes, PAGE};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::{Command, Response, SilenceTimer};
+use zephyrfs_runtime::duration;
 
 use super::Nodes;
 use crate::base::{DEFAULT_TIMEOUT, Job, JobError};
@@ -67,7 +68,7 @@ impl Job for Expiry {
 }
 
 fn log_changes(inactive: &[NodeId], back_in_service: &[NodeId], after: Duration) {
-    let silent_for = humantime::format_duration(after).to_string();
+    let silent_for = duration::with_spaces(after);
     for node in inactive {
         tracing::warn!(node_id = %node, silent_for, "Node inactive");
     }

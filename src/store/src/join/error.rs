@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use tonic::{Code, Status};
 use zephyrfs_agent::LinksError;
+use zephyrfs_runtime::UtcTime;
 use zephyrfs_tls::{InvalidInvitation, TlsError};
 
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +44,7 @@ pub(crate) enum JoinError {
     Unavailable(Status),
     #[error(
         "the coordinator's certificate is not valid at this machine's time, {}; correct the clock, or else tell the operator ({})",
-        chrono::Utc::now().format("%F %R UTC"),
+        UtcTime::now().format("%F %R UTC"),
         .0.message()
     )]
     Clock(Status),

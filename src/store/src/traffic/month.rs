@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Datelike as _};
+use zephyrfs_runtime::UtcTime;
 
 use super::Flow;
 
@@ -13,10 +13,8 @@ pub(crate) struct CalendarMonth(u64);
 impl CalendarMonth {
     /// Returns the month of the earliest of several clocks, in Unix seconds. So one clock that jumps ahead ends no month.
     pub(crate) fn by_all(clocks: impl IntoIterator<Item = u64>) -> Option<Self> {
-        let time = DateTime::from_timestamp(clocks.into_iter().min()?.try_into().ok()?, 0)?;
-        Some(Self(
-            u64::try_from(time.year()).ok()? * 12 + u64::from(time.month0()),
-        ))
+        let time = UtcTime::from_seconds(clocks.into_iter().min()?.try_into().ok()?);
+        time.is_in_range().then(|| Self(time.month_number()))
     }
 }
 

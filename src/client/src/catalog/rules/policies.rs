@@ -129,7 +129,7 @@ fn span_text(millis: u64) -> String {
 }
 
 fn parse_span(text: &str) -> Option<u64> {
-    let span = humantime::parse_duration(text).ok()?;
+    let span = duration::parse_formatted(text)?;
     span.as_millis().try_into().ok()
 }
 

@@ -1,22 +1,24 @@
 //! Sentences about mirrors and mass changes.
 
 use std::fmt;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
+
+use jiff::civil::{DateTime, date};
 
 use crate::health::MassChange;
 use crate::row::Mirror;
 use crate::units::Timestamp;
 
-/// The last millisecond of the year 9999. RFC 3339 has no later ones.
-const LATEST: u64 = 253_402_300_799_999;
+const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 
-fn since_epoch(time: Timestamp) -> Duration {
-    Duration::from_millis(time.as_millis().min(LATEST))
+/// Returns the date and time in UTC, at most the end of the year 9999. RFC 3339 has no later ones.
+fn civil(time: Timestamp) -> DateTime {
+    EPOCH.saturating_add(Duration::from_millis(time.as_millis()))
 }
 
 /// Returns a time in RFC 3339, in whole seconds.
 pub(in crate::health) fn utc(time: Timestamp) -> String {
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + since_epoch(time)).to_string()
+    format!("{:.0}Z", civil(time))
 }
 
 pub(super) fn describe_mirror(mirror: &Mirror) -> String {
@@ -33,7 +35,7 @@ pub(super) fn describe_mirror(mirror: &Mirror) -> String {
 impl MassChange {
     /// Returns the moment before the change, as `--at` takes it.
     pub fn moment(&self) -> String {
-        humantime::format_rfc3339_millis(UNIX_EPOCH + since_epoch(self.before)).to_string()
+        format!("{:.3}Z", civil(self.before))
     }
 
     /// Returns the command that undoes the change. It is safe to paste into a shell, whatever the folder is called.
@@ -62,5 +64,22 @@ impl fmt::Display for MassChange {
             self.folder,
             self.command()
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::utc;
+    use crate::units::Timestamp;
+
+    #[test]
+    fn times_are_truncated_and_clamped() {
+        for (millis, text) in [
+            (0, "1970-01-01T00:00:00Z"),
+            (1_769_861_101_999, "2026-01-31T12:05:01Z"),
+            (u64::MAX, "9999-12-31T23:59:59Z"),
+        ] {
+            assert_eq!(utc(Timestamp::from_millis(millis)), text);
+        }
     }
 }

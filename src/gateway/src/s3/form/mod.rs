@@ -32,6 +32,7 @@ use crate::files::{ByteStream, CONTENT_HEADERS, Digests, Expected, Incoming, PAT
 use crate::gateway::Gateway;
 use parser::Form;
 use policy::Policy;
+use zephyrfs_runtime::UtcTime;
 
 /// Time for the fields to arrive. Their sender may be a stranger, who must not hold a connection for long.
 const FIELDS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -82,7 +83,7 @@ pub(super) async fn upload(gateway: &Arc<Gateway>, mut request: Parts, body: Bod
     if stated_bucket.is_some_and(|stated| stated != address.bucket) {
         return Code::AccessDenied.fail("the form is for another bucket");
     }
-    policy.check(&fields, chrono::Utc::now().timestamp())?;
+    policy.check(&fields, UtcTime::now().as_seconds())?;
 
     let files = gateway.s3_files(credentials.token, &request)?;
     let location = location_of(&request, &address.key, gateway.has_tls);

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use data_encoding::BASE64;
 use serde::Deserialize;
 use serde_json::Value;
+use zephyrfs_runtime::UtcTime;
 
 use crate::failure::{Code, Failure, Result};
 
@@ -91,14 +92,14 @@ impl Policy {
             .decode(encoded.as_bytes())
             .map_err(|_| invalid("it must be in Base64"))?;
         let document: Document = serde_json::from_slice(&to_strict_json(&text)).map_err(invalid)?;
-        let expiration = chrono::DateTime::parse_from_rfc3339(&document.expiration).ok();
+        let expiration = UtcTime::parse_rfc3339(&document.expiration);
         let Some(expiration) = expiration.filter(|_| document.expiration.contains('T')) else {
             return Err(invalid(
                 "the expiration must be a time such as 2030-01-31T12:00:00Z",
             ));
         };
         let mut policy = Self {
-            expires_at: expiration.timestamp(),
+            expires_at: expiration.as_seconds(),
             conditions: Vec::new(),
             sizes: 0..=u64::MAX,
         };

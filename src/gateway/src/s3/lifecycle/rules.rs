@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chrono::{DateTime, NaiveTime};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use zephyrfs_runtime::UtcTime;
 
 use crate::failure::{Code, Result};
 use crate::s3::xml::Xml;
@@ -143,8 +143,8 @@ impl<Inner> Filter<Inner> {
 }
 
 fn check_date(text: &str) -> Result<()> {
-    match DateTime::parse_from_rfc3339(text) {
-        Ok(date) if date.to_utc().time() == NaiveTime::MIN => Ok(()),
+    match UtcTime::parse_rfc3339(text) {
+        Some(date) if date.is_midnight() => Ok(()),
         _ => Code::InvalidArgument.fail("a date must be midnight in UTC, such as 2030-01-31T00:00:00Z"),
     }
 }

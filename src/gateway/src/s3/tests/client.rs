@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use axum::http::request::Parts;
-use chrono::DateTime;
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use ring::hmac;
+use zephyrfs_runtime::UtcTime;
 
 use crate::failure::Result;
 use crate::gateway::Gateway;
@@ -211,7 +211,7 @@ pub(super) struct Signer {
 
 impl Signer {
     pub(super) fn new(key_id: &str, secret: &str, now: i64) -> Self {
-        let now = DateTime::from_timestamp(now, 0).unwrap();
+        let now = UtcTime::from_seconds(now);
         Self {
             key_id: key_id.to_owned(),
             secret: secret.to_owned(),
@@ -229,7 +229,7 @@ impl Signer {
     /// Returns a signer with an access key of this gateway and the current time.
     pub(super) fn for_gateway(gateway: &Gateway) -> Self {
         let (id, secret) = gateway.secrets.access_key(&"zfs_a_b".parse().unwrap()).unwrap();
-        Self::new(&id, &secret, chrono::Utc::now().timestamp())
+        Self::new(&id, &secret, UtcTime::now().as_seconds())
     }
 
     fn sign(&mut self, algorithm: &str, last_lines: &[&str]) -> String {

@@ -3,10 +3,10 @@
 use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse as _, Response};
-use chrono::{DateTime, Utc};
 use serde::Deserialize;
 use zephyrfs_proto::coordinator::{NewVersion, ObjectVersion, RetentionLock};
 use zephyrfs_proto::rest::ChangeLockRequest;
+use zephyrfs_runtime::UtcTime;
 
 use super::{Versioning, is_marker, no_version};
 use crate::failure::{Code, Failure, Result};
@@ -47,14 +47,14 @@ fn hold_named(text: &str) -> Option<bool> {
 
 /// Returns the end of a retention, which must be after `now`. Both are in Unix milliseconds.
 fn end_of_retention(text: &str, now: i64) -> Result<i64> {
-    let date = (text.len() <= MAX_DATE_BYTES).then(|| DateTime::parse_from_rfc3339(text));
-    let Some(Ok(date)) = date else {
+    let date = (text.len() <= MAX_DATE_BYTES).then(|| UtcTime::parse_rfc3339(text));
+    let Some(date) = date.flatten() else {
         return Code::InvalidArgument.fail("the date of a retention needs the form 2030-01-31T12:00:00Z");
     };
-    if date.timestamp_millis() <= now {
+    if date.as_millis() <= now {
         return Code::InvalidArgument.fail("the date of a retention must be in the future");
     }
-    Ok(date.timestamp_millis())
+    Ok(date.as_millis())
 }
 
 /// Returns the lock that the headers of a write ask for.
@@ -92,7 +92,7 @@ pub(in crate::s3) fn lock_of_session(session: &Object) -> Result<NewVersion> {
     let Ok(mut lock) = serde_json::from_str::<NewVersion>(text) else {
         return Code::InvalidRequest.fail("the lock of this upload cannot be read; begin it again");
     };
-    let now = Utc::now().timestamp_millis();
+    let now = UtcTime::now().as_millis();
     lock.retention.take_if(|retention| retention.until_millis <= now);
     Ok(lock)
 }
@@ -160,7 +160,7 @@ impl Call {
 
     /// Returns the lock for the object that this request writes. A bucket without locks is noticed before the content arrives.
     pub(in crate::s3) async fn stated_lock(&self) -> Result<NewVersion> {
-        let lock = lock_of_headers(&self.request.headers, Utc::now().timestamp_millis())?;
+        let lock = lock_of_headers(&self.request.headers, UtcTime::now().as_millis())?;
         if lock != NewVersion::default() {
             self.require_lockable().await?;
         }
@@ -220,7 +220,7 @@ impl Call {
 
     pub(in crate::s3) async fn put_retention(&self, body: Body) -> Result<Response> {
         let stated: Retention = self.required_document(body).await?;
-        let retention = stated.validate(Utc::now().timestamp_millis())?;
+        let retention = stated.validate(UtcTime::now().as_millis())?;
         self.change_lock(Some(retention), None).await
     }
 

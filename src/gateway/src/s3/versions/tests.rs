@@ -1,7 +1,7 @@
-use chrono::{DateTime, FixedOffset};
 use proptest::prelude::*;
 use serde::de::DeserializeOwned;
 use zephyrfs_proto::coordinator::{NewVersion, RetentionLock};
+use zephyrfs_runtime::UtcTime;
 
 use super::bucket::{LockConfiguration, VersioningConfiguration, period_of};
 use super::locks::{Retention, lock_of_headers};
@@ -31,10 +31,10 @@ fn id_of_a_version_is_short_and_has_no_special_characters() {
 #[test]
 fn date_of_a_lock_is_the_same_in_headers_and_documents_and_in_every_zone() {
     let ends = prop_oneof![NOW - 2..NOW + 3, 0..200_000_000_000_000_i64];
-    for_all((ends, -720..720), |(until_millis, minutes)| {
-        let zone = FixedOffset::east_opt(minutes * 60).unwrap();
-        let date = DateTime::from_timestamp_millis(until_millis).unwrap();
-        let text = date.with_timezone(&zone).to_rfc3339();
+    for_all((ends, -720..720_i64), |(until_millis, minutes)| {
+        let local = UtcTime::from_millis(until_millis + minutes * 60_000).format("%FT%T%.f");
+        let sign = if minutes < 0 { '-' } else { '+' };
+        let text = format!("{local}{sign}{:02}:{:02}", minutes.abs() / 60, minutes.abs() % 60);
         let mode = "compliance".to_owned();
         let expected = Some(RetentionLock { mode, until_millis }).filter(|_| until_millis > NOW);
 

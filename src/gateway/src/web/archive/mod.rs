@@ -36,6 +36,7 @@ use crate::files::{
 };
 use crate::gateway::Gateway;
 use crate::secrets::Grant;
+use zephyrfs_runtime::UtcTime;
 use zip::{Memory, Zip};
 
 /// Size of a form with the names of a selection.
@@ -93,7 +94,7 @@ async fn link(State(gateway): State<Arc<Gateway>>, request: Parts, body: Body) -
         id: &folder,
         version: "",
     };
-    let expires_at = chrono::Utc::now().timestamp() + ADDRESS_SECONDS;
+    let expires_at = UtcTime::now().as_seconds() + ADDRESS_SECONDS;
     let secret = gateway
         .secrets
         .link(&grant, token_of(&request)?.as_ref(), expires_at);
@@ -245,7 +246,7 @@ impl Archiver {
             self.add_selected(names).await?;
         }
         if !self.notes.is_empty() {
-            let now = chrono::Utc::now().timestamp();
+            let now = UtcTime::now().as_seconds();
             self.zip.add_text(NOTES, now, self.notes).await?;
         }
         self.zip.finish().await

@@ -9,10 +9,9 @@ mod file;
 mod node;
 mod task;
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use zephyrfs_core::engine::At;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
+use zephyrfs_runtime::UtcTime;
 
 use super::Health;
 use crate::base::validate::quoted;
@@ -78,13 +77,9 @@ impl Health {
     }
 }
 
-/// Last second that RFC 3339 can express, since it has no years of five digits.
-const LAST_SECOND: u64 = 253_402_300_799;
-
 /// Formats a time in RFC 3339, in UTC and whole seconds.
 pub(super) fn rfc3339(time: Timestamp) -> String {
-    let seconds = (time.as_millis() / 1_000).min(LAST_SECOND);
-    humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(seconds)).to_string()
+    UtcTime::from_millis(time.as_millis()).rfc3339_seconds()
 }
 
 fn poor_spread(level: &str) -> String {

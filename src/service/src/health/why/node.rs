@@ -16,6 +16,7 @@ use zephyrfs_core::row::{
 use zephyrfs_core::sites::advice;
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Millis, Timestamp};
 use zephyrfs_core::{NodeMap, ReadSet};
+use zephyrfs_runtime::duration;
 
 use super::{MAX_TASKS, Why, rfc3339};
 use crate::base::{RequestContext, ServiceError, local_at};
@@ -211,7 +212,7 @@ fn terms(node: &NodeRow, max_away: Millis, now: Timestamp) -> Vec<String> {
     let terms = node.terms;
     let mut lines = Vec::new();
     if let Some(declared) = terms.away_for {
-        let span = humantime::format_duration(Duration::from_millis(declared.min(max_away).get()));
+        let span = duration::with_spaces(Duration::from_millis(declared.min(max_away).get()));
         let limit = if declared > max_away {
             ", which is the limit `coordinator.max_away`"
         } else {
