@@ -30,6 +30,10 @@ jobs:
           rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install "$rust" --profile minimal --target x86_64-unknown-linux-musl,aarch64-unknown-linux-gnu
           rustup default "$rust"
+          cargo install --locked --version '^0.19' cargo-deny
+
+      - name: Check the dependencies for advisories
+        run: cargo-deny --locked --target x86_64-unknown-linux-musl --target aarch64-unknown-linux-gnu check advisories
 
       - name: Build the packages
         run: |
