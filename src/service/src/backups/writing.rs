@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
@@ -316,8 +315,7 @@ pub(super) async fn timeline_of(
 pub(super) async fn in_thread<T: Send + 'static>(
     work: impl AsyncFnOnce() -> Result<T, WriteFailed> + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let runtime = Handle::current();
-    let ended = panics::blocking(move || runtime.block_on(work())).await;
+    let ended = panics::blocking_async(work).await;
     let result = ended.map_err(|error| {
         error!(%error, "The backup thread panicked");
         ServiceError::Internal
