@@ -1,4 +1,4 @@
-"""Prepares the comparison with etcd. src/fleet/examples/compare-etcd has its loads."""
+"""Prepares the comparison with etcd. tests/fleet/examples/compare-etcd has its loads."""
 
 import os
 import shutil
