@@ -2,11 +2,13 @@
 
 use std::fs;
 use std::io::Read as _;
+use std::time::Duration;
 
 use flate2::read::GzDecoder;
+use futures::future::join_all;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use zephyrfs_tests::{TestNode, run_to_end, until};
+use zephyrfs_tests::{TestNode, binary, run_to_end, until};
 
 const NODES: usize = 6;
 
@@ -63,34 +65,53 @@ async fn files_stay_readable_and_repair_goes_on_after_all_nodes_restart_with_new
         "--set=coordinator.repair_delay_few=1s",
         "--set=coordinator.repair_delay_last=1s",
     ];
-    let coordinator = TestNode::start_with(&[], &settings).await;
-    start_nodes(&coordinator, "first").await;
+    // No node may become inactive before it has registered its file, so the short timers begin afterwards.
+    let mut coordinator = TestNode::start_with(&[], &["--set=coordinator.node_inactive_after=1d"]).await;
+    let old_ids = start_nodes(&coordinator, "first").await;
     let ids = start_nodes(&coordinator, "second").await;
+    coordinator
+        .replace_program(&binary("coordinator"), &settings)
+        .await;
+
     let rest = coordinator.rest();
-    until(
-        "each chunk has three copies on the nodes with new ids",
-        async || {
-            for id in &ids {
-                beat(&coordinator, id).await;
-            }
-            for number in 0..NODES {
-                let found = rest.get(&format!("/api/v1/chunks/c{number}/explain")).await.body;
-                let replicas = found["replicas"].as_array()?;
-                let stored = replicas.iter().filter(|replica| {
-                    replica["state"] == "stored"
-                        && replica["node_id"]
-                            .as_str()
-                            .is_some_and(|id| id.starts_with("second"))
-                });
-                if stored.count() < 3 {
-                    return None;
-                }
-            }
-            Some(())
-        },
-    )
-    .await;
-    assert_eq!(rest.get("/api/v1/repair").await.body["brake"], Value::Null);
+    let run_nodes = join_all(ids.iter().map(async |id| {
+        loop {
+            beat(&coordinator, id).await;
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    }));
+    let checks = async {
+        for id in &old_ids {
+            until("the old id is inactive", async || {
+                let node = rest.get(&format!("/api/v1/nodes/{id}")).await.body;
+                (node["status"] == "inactive").then_some(())
+            })
+            .await;
+        }
+        for number in 0..NODES {
+            until(
+                "the chunk has three copies on the nodes with new ids",
+                async || {
+                    let found = rest.get(&format!("/api/v1/chunks/c{number}/explain")).await.body;
+                    let stored = found["replicas"].as_array()?.iter().filter(|replica| {
+                        replica["state"] == "stored" && ids.iter().any(|id| replica["node_id"] == **id)
+                    });
+                    (stored.count() >= 3).then_some(())
+                },
+            )
+            .await;
+        }
+        // The old ids never return, so a stop because of them would last.
+        until("repair is not stopped", async || {
+            let repair = rest.get("/api/v1/repair").await;
+            (repair.status == 200 && repair.body["brake"].is_null()).then_some(())
+        })
+        .await;
+    };
+    tokio::select! {
+        _ = run_nodes => unreachable!("the nodes run for ever"),
+        () = checks => {}
+    }
 }
 
 async fn register(coordinator: &TestNode, id: &str, address: &str, capabilities: Value) {

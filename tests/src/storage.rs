@@ -251,23 +251,38 @@ impl Simulation {
 
 /// Sends heartbeats to the replicas in turn and executes the tasks in the responses.
 async fn run_node(simulation: Arc<Mutex<Simulation>>, apis: Vec<Rest>, id: String) {
-    let path = format!("/api/v1/nodes/{id}/heartbeat");
     for turn in 0.. {
-        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
-        let Some(held) = chunk_count_if_alive(&simulation, &id) else {
-            continue;
+        let tasks = next_heartbeat(&simulation, &apis, turn, &id).await;
+        let work = async {
+            for task in tasks.as_array().into_iter().flatten() {
+                let task: Value = serde_json::from_str(task.as_str().unwrap_or_default()).unwrap_or_default();
+                perform(&simulation, &apis, &id, &task).await;
+            }
         };
-        let stats = json!({"stats": {"storage_used": held * 1_000, "storage_available": 1_000_000_000_i64 - held * 1_000,
-                                     "chunks_stored": held, "uptime_seconds": 1}});
-        let api = &apis[turn % apis.len()];
-        let Ok(response) = api.send("POST", &path, Some(&stats)).await else {
-            continue;
+        // Slow reports must not make the node inactive. The coordinator repeats the tasks of these heartbeats later.
+        let stay_active = async {
+            for later_turn in turn + 1.. {
+                next_heartbeat(&simulation, &apis, later_turn, &id).await;
+            }
         };
-        for task in response.body["tasks"].as_array().into_iter().flatten() {
-            let task: Value = serde_json::from_str(task.as_str().unwrap_or_default()).unwrap_or_default();
-            perform(&simulation, &apis, &id, &task).await;
+        tokio::select! {
+            () = work => {}
+            () = stay_active => {}
         }
     }
+}
+
+/// Waits for the interval, and sends a heartbeat to the first replica that accepts it. Returns the tasks.
+async fn next_heartbeat(simulation: &Mutex<Simulation>, apis: &[Rest], from: usize, id: &str) -> Value {
+    tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+    let Some(held) = chunk_count_if_alive(simulation, id) else {
+        return Value::Null;
+    };
+    let stats = json!({"stats": {"storage_used": held * 1_000, "storage_available": 1_000_000_000_i64 - held * 1_000,
+                                 "chunks_stored": held, "uptime_seconds": 1}});
+    let path = format!("/api/v1/nodes/{id}/heartbeat");
+    let response = try_each(apis, from, "POST", &path, &stats).await;
+    response.unwrap_or_default()["tasks"].clone()
 }
 
 fn chunk_count_if_alive(simulation: &Mutex<Simulation>, id: &str) -> Option<i64> {
@@ -296,19 +311,27 @@ async fn report(apis: &[Rest], node: &str, chunk: &str, operation: &str) {
     call(apis, node.len() + chunk.len(), "PUT", &path, &body).await;
 }
 
-/// Sends a request to one replica after another until one responds without a server error.
+/// Repeats a request until a replica responds without a server error.
 async fn call(apis: &[Rest], from: usize, method: &str, path: &str, body: &Value) -> Value {
-    for turn in from.. {
-        let api = &apis[turn % apis.len()];
-        match api
-            .send(method, path, Some(body).filter(|body| !body.is_null()))
-            .await
+    loop {
+        if let Some(response) = try_each(apis, from, method, path, body).await {
+            return response;
+        }
+        tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+    }
+}
+
+/// Sends a request to one replica after another. Returns the first response that is no server error.
+async fn try_each(apis: &[Rest], from: usize, method: &str, path: &str, body: &Value) -> Option<Value> {
+    let body = Some(body).filter(|body| !body.is_null());
+    for turn in from..from + apis.len() {
+        if let Ok(response) = apis[turn % apis.len()].send(method, path, body).await
+            && response.status < 500
         {
-            Ok(response) if response.status < 500 => return response.body,
-            Ok(_) | Err(_) => tokio::time::sleep(HEARTBEAT_INTERVAL).await,
+            return Some(response.body);
         }
     }
-    Value::Null
+    None
 }
 
 fn text(value: &Value) -> String {
