@@ -135,32 +135,36 @@ async fn policy_for_all_files_must_be_asked_for() {
         json!({"expire_after": "1d"}),
         json!({"keep_deleted": "0s"}),
         json!({"copies": 1}),
+        json!({"versions": {"versioning": "on"}}),
     ] {
         let response = rest.post("/api/v1/policies", &body).await;
         assert_eq!(response.status, 400, "{body}");
-        assert!(
-            response.body["details"]
-                .as_str()
-                .unwrap()
-                .starts_with("prefix: is required")
-        );
+        let details = response.body["details"].as_str().unwrap();
+        assert!(details.starts_with("prefix: is required"), "{details}");
+
+        let message: SetPolicyRequest = serde_json::from_value(body.clone()).unwrap();
+        let refusal = grpc.set_policy(message).await.unwrap_err();
+        assert_eq!(refusal.code(), Code::InvalidArgument, "{body}");
+        assert_eq!(refusal.message(), details);
     }
-    assert_eq!(rest.request("DELETE", "/api/v1/policies", None).await.status, 400);
-    let expiry = |prefix: &str| SetPolicyRequest {
-        prefix: prefix.to_owned(),
-        expire_after: Some("2d".to_owned()),
-        ..SetPolicyRequest::default()
-    };
-    let refusal = grpc.set_policy(expiry("")).await.unwrap_err();
-    assert_eq!(refusal.code(), Code::InvalidArgument);
     assert_eq!(policies().await, json!([]));
 
     // The command line sends an empty prefix for `/`. Both name the same policy.
     let explicit = json!({"prefix": "", "expire_after": "1d"});
     assert_eq!(rest.post("/api/v1/policies", &explicit).await.status, 200);
-    assert!(grpc.set_policy(expiry("/")).await.unwrap().into_inner().success);
+    let expiry = SetPolicyRequest {
+        prefix: "/".to_owned(),
+        expire_after: Some("2d".to_owned()),
+        ..SetPolicyRequest::default()
+    };
+    assert!(grpc.set_policy(expiry).await.unwrap().into_inner().success);
+
+    assert_eq!(rest.request("DELETE", "/api/v1/policies", None).await.status, 400);
+    let mut removal = RemovePolicyRequest::default();
+    let refusal = grpc.remove_policy(removal.clone()).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::InvalidArgument);
     let listed = policies().await;
     assert_eq!(listed.as_array().unwrap().len(), 1, "{listed}");
-    let removed = grpc.remove_policy(RemovePolicyRequest::default()).await.unwrap();
-    assert!(removed.into_inner().success);
+    removal.prefix = "/".to_owned();
+    assert!(grpc.remove_policy(removal).await.unwrap().into_inner().success);
 }

@@ -61,7 +61,7 @@ pub(crate) use uploads::refusal;
 pub(crate) use versions::effective_settings;
 
 pub(crate) use cluster::cluster_status;
-pub(crate) use policies::{check_expiry_has_prefix, policy_removal};
+pub(crate) use policies::{check_policy_prefix, policy_removal};
 pub(crate) use windows::acknowledgement;
 
 /// Like `From`, which this crate cannot implement for two types of other crates.

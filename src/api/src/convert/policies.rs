@@ -129,15 +129,20 @@ pub(crate) const fn policy_removal(prefix: String, dry_run: bool) -> wire::SetPo
     }
 }
 
-/// Checks a change that has arrived over gRPC, where a forgotten prefix looks like an empty one.
-pub(crate) fn check_expiry_has_prefix(change: &wire::SetPolicyRequest) -> Result<(), ServiceError> {
-    let sets_expiry = change.expire_after.as_ref().is_some_and(|age| !age.is_empty());
-    if sets_expiry && change.prefix.is_empty() {
-        let problem = "is required with expire_after; send \"/\" to let all files expire";
-        return Err(InvalidField::new("prefix", problem).into());
-    }
-    if change.versions.is_some() && change.prefix.is_empty() {
-        let problem = "is required with versions; send \"/\" for all files";
+/// Refuses a change that could delete data if its prefix was forgotten, because it would apply to all files.
+///
+/// gRPC cannot tell a forgotten prefix from an empty one, so its callers must send `/`.
+pub(crate) fn check_policy_prefix(
+    change: &wire::SetPolicyRequest,
+    has_prefix: bool,
+) -> Result<(), ServiceError> {
+    let can_delete = change.copies.is_some()
+        || change.keep_deleted.is_some()
+        || change.expire_after.is_some()
+        || change.versions.is_some();
+    if can_delete && !has_prefix {
+        let problem = "is required to change copies, keep_deleted, expire_after or versions, and to remove a policy; \
+            send \"/\" for all files";
         return Err(InvalidField::new("prefix", problem).into());
     }
     Ok(())

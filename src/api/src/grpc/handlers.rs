@@ -23,7 +23,7 @@ use super::inventories::{Inventories, InventoryAnswers};
 use super::message_size::{check_readable, check_uploads, fit, max_readable_chunks};
 use super::status::{RpcResult, respond, respond_or_reject, status, stream_with_index, with_index};
 use super::stream_age::{end_of_stream, too_old};
-use crate::convert::{Convert, Converted as _, check_expiry_has_prefix, policy_removal};
+use crate::convert::{Convert, Converted as _, check_policy_prefix, policy_removal};
 use crate::response_message::RejectionMessage;
 use crate::saturate::to_i64;
 
@@ -792,7 +792,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::SetPolicyRequest>,
     ) -> RpcResult<wire::ChangePolicyResponse> {
         let (context, message) = accept(request)?;
-        check_expiry_has_prefix(&message).map_err(status)?;
+        check_policy_prefix(&message, !message.prefix.is_empty()).map_err(status)?;
         respond_or_reject(self.service.files.change_policy(message, context).await)
     }
 
@@ -801,12 +801,9 @@ impl CoordinatorService for Handlers {
         request: Request<wire::RemovePolicyRequest>,
     ) -> RpcResult<wire::ChangePolicyResponse> {
         let (context, wire::RemovePolicyRequest { prefix, dry_run }) = accept(request)?;
-        respond_or_reject(
-            self.service
-                .files
-                .change_policy(policy_removal(prefix, dry_run), context)
-                .await,
-        )
+        let removal = policy_removal(prefix, dry_run);
+        check_policy_prefix(&removal, !removal.prefix.is_empty()).map_err(status)?;
+        respond_or_reject(self.service.files.change_policy(removal, context).await)
     }
 
     async fn list_policies(

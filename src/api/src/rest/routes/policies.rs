@@ -12,8 +12,7 @@ use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::{ChangePolicyResponse, ListPoliciesResponse, SetPolicyRequest};
 use zephyrfs_service::Limits;
 
-use crate::convert::Convert as _;
-use crate::convert::policy_removal;
+use crate::convert::{Convert as _, check_policy_prefix, policy_removal};
 use crate::rest::api_error::ApiError;
 use crate::rest::dto::FilePrefix;
 use crate::rest::request::{
@@ -77,17 +76,7 @@ async fn set(
     HasPrefix(has_prefix): HasPrefix,
     JsonBody(body): JsonBody<SetPolicyRequest>,
 ) -> ApiResult<ChangePolicyResponse> {
-    let can_delete = body.copies.is_some() || body.keep_deleted.is_some() || body.expire_after.is_some();
-    if can_delete && !has_prefix {
-        return Err(ApiError::invalid(
-            "prefix: is required with copies, keep_deleted and expire_after; send \"/\" for all files",
-        ));
-    }
-    if body.versions.is_some() && !has_prefix {
-        return Err(ApiError::invalid(
-            "prefix: is required with versions; send \"/\" for all files",
-        ));
-    }
+    check_policy_prefix(&body, has_prefix)?;
     let changed = state.service.files.change_policy(body, context).await;
     respond_or_reject(StatusCode::OK, changed, ChangePolicyResponse::convert)
 }
@@ -97,10 +86,11 @@ struct Removal(wire::SetPolicyRequest);
 
 impl FromQuery for Removal {
     fn from_query(pairs: &QueryPairs<'_>, _: &Limits) -> Result<Self, ApiError> {
-        let prefix = pairs
-            .one("prefix")?
-            .ok_or_else(|| ApiError::invalid("prefix: is required"))?;
-        Ok(Self(policy_removal(prefix, pairs.flag("dry_run")?)))
+        let prefix = pairs.one("prefix")?;
+        let has_prefix = prefix.is_some();
+        let removal = policy_removal(prefix.unwrap_or_default(), pairs.flag("dry_run")?);
+        check_policy_prefix(&removal, has_prefix)?;
+        Ok(Self(removal))
     }
 }
 
