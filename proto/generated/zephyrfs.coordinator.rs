@@ -18,7 +18,7 @@ pub struct RegisterNodeRequest {
     >,
 }
 /// Response to the registration of a node.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterNodeResponse {
     #[prost(bool, tag = "1")]
@@ -70,7 +70,7 @@ pub struct GetActiveNodesRequest {
     pub exclude_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Active nodes.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetActiveNodesResponse {
     /// Nodes, longest uptime first.
@@ -241,7 +241,7 @@ pub struct RegisterFileRequest {
     pub required_capability: ::prost::alloc::string::String,
 }
 /// The storage nodes for the chunks of a registered file.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegisterFileResponse {
     #[prost(bool, tag = "1")]
@@ -262,7 +262,7 @@ pub struct GetFileInfoRequest {
     pub file_id: ::prost::alloc::string::String,
 }
 /// Response with a file and its chunks.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetFileInfoResponse {
     #[prost(bool, tag = "1")]
@@ -307,7 +307,7 @@ pub struct FindChunkLocationsRequest {
     pub preferred_count: i32,
 }
 /// The active nodes that have a chunk.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindChunkLocationsResponse {
     #[prost(bool, tag = "1")]
@@ -330,7 +330,7 @@ pub struct FindChunkLocationsResponse {
     pub node_addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Chunks to find.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[schema(examples(json!({"chunk_ids":["report-0", "report-1"]})))]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindChunksRequest {
@@ -344,7 +344,7 @@ pub struct FindChunksRequest {
     pub skip_forbidden: bool,
 }
 /// The active nodes that have some chunks.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FindChunksResponse {
     /// One for each chunk, in the order of the request.
@@ -359,7 +359,7 @@ pub struct FindChunksResponse {
     pub nodes: ::prost::alloc::vec::Vec<NodeAddress>,
 }
 /// The active nodes that have one of the chunks.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FoundChunk {
     /// False if no file or upload has the chunk.
@@ -391,7 +391,7 @@ pub struct GetNetworkStatusResponse {
     pub timestamp: i64,
 }
 /// Summary of a node.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeStatus {
     #[prost(string, tag = "1")]
@@ -417,7 +417,7 @@ pub struct NodeStatus {
     pub status: ::prost::alloc::string::String,
 }
 /// Statistics from the last heartbeat of a node.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
 pub struct NodeStats {
     /// Used storage in bytes.
@@ -471,7 +471,7 @@ pub struct ChunkMetadata {
     pub index: i32,
 }
 /// The storage nodes for a chunk.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChunkPlacement {
     #[prost(string, tag = "1")]
@@ -488,7 +488,7 @@ pub struct ChunkPlacement {
     pub replication_factor: i32,
 }
 /// A file with its chunks.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FileRecord {
     #[prost(string, tag = "1")]
@@ -555,7 +555,7 @@ pub struct FileRecord {
     pub object_version: ::core::option::Option<ObjectVersion>,
 }
 /// A chunk of a file.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChunkRecord {
     #[prost(string, tag = "1")]
@@ -593,7 +593,7 @@ pub struct ChunkRecord {
     pub shards: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Network statistics. Capacity, used storage and average uptime include only active nodes.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
 pub struct NetworkStats {
     #[prost(int32, tag = "1")]
@@ -683,7 +683,7 @@ pub struct ListFilesResponse {
     pub next_page_token: ::prost::alloc::string::String,
 }
 /// A file in a list.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FileSummary {
     #[prost(string, tag = "1")]
@@ -846,7 +846,7 @@ pub struct MaintainNodeRequest {
     pub r#for: ::prost::alloc::string::String,
 }
 /// Response to a change of a node's state.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeStateResponse {
     #[prost(bool, tag = "1")]
@@ -882,7 +882,7 @@ pub struct GetChunkResponse {
     pub chunk: ::core::option::Option<ChunkDetails>,
 }
 /// A chunk.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChunkDetails {
     #[prost(string, tag = "1")]
@@ -1092,7 +1092,7 @@ pub struct WatchEvent {
     pub learners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A copy of a chunk.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchedReplica {
     #[prost(string, tag = "1")]
@@ -1152,7 +1152,7 @@ pub struct GetClusterStatusResponse {
     pub verification: ::prost::alloc::string::String,
 }
 /// A replica of another cluster.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForeignReplica {
     #[prost(string, tag = "1")]
@@ -1168,7 +1168,7 @@ pub struct ForeignReplica {
     pub cluster_id: ::prost::alloc::string::String,
 }
 /// A replica of the coordinator.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClusterMember {
     #[prost(string, tag = "1")]
@@ -1516,7 +1516,7 @@ pub struct GetRepairStatusResponse {
     pub summary: ::core::option::Option<DataSummary>,
 }
 /// Statistics that show whether the data is safe.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DataSummary {
     #[prost(uint64, tag = "1")]
@@ -1611,7 +1611,7 @@ pub struct DataSummary {
     pub history_bytes: i64,
 }
 /// Answer to one of the questions of `coordinator status`.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HealthAnswer {
     /// `good` if it is as good as policies and failure domains allow; otherwise `limited`, `unknown` or `bad`.
@@ -1855,7 +1855,7 @@ pub struct WhyNode {
     pub in_brake: bool,
 }
 /// Number of tasks of a class and type.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WhyNodeTasks {
     #[prost(string, tag = "1")]
@@ -1962,7 +1962,7 @@ pub struct ReportChunksResponse {
     pub recorded_removals: bool,
 }
 /// An invitation to create.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[schema(examples(json!({"valid_for":"1d", "uses":3, "zone":"berlin"})))]
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1990,7 +1990,7 @@ pub struct CreateInvitationRequest {
     pub away_for: ::prost::alloc::string::String,
 }
 /// A new invitation.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateInvitationResponse {
     /// Id in the list of tokens.
@@ -2081,7 +2081,7 @@ pub struct CheckAddressResponse {
     pub relays: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Tickets to issue.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[schema(
     examples(
         json!(
@@ -2119,7 +2119,7 @@ pub struct IssueTicketsRequest {
     pub client_ticket: ::prost::alloc::string::String,
 }
 /// A chunk on a storage node.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChunkOnNode {
@@ -2138,7 +2138,7 @@ pub struct ChunkOnNode {
     pub upload_id: ::prost::alloc::string::String,
 }
 /// Tickets for storage nodes.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IssueTicketsResponse {
     /// In the order of the request. Send each as `Authorization: Bearer TICKET`, and only over HTTPS.
@@ -2172,7 +2172,7 @@ pub struct IssueTicketsResponse {
     pub shard_holders: ::prost::alloc::vec::Vec<ShardHolder>,
 }
 /// A node with a shard of a chunk.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShardHolder {
     #[prost(string, tag = "1")]
@@ -2191,7 +2191,7 @@ pub struct ShardHolder {
     pub address: ::prost::alloc::string::String,
 }
 /// Where the caller can reach a node that has joined with an invitation. Send nothing before TLS has proved its name.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinedNode {
     /// Name in its certificate.
@@ -2271,7 +2271,7 @@ pub struct CheckTicketResponse {
     pub receipt: ::prost::alloc::string::String,
 }
 /// A condition that needs an operator.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Problem {
     /// Stable name, such as `files_lost` or `nodes_dead`. Later versions may add kinds.
@@ -2300,7 +2300,7 @@ pub struct Problem {
     pub advice: ::prost::alloc::string::String,
 }
 /// Health of a file.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FileHealth {
     #[prost(string, tag = "1")]
@@ -2347,7 +2347,7 @@ pub struct CheckStopRequest {
     pub zone: ::prost::alloc::string::String,
 }
 /// Result of checking whether nodes can be stopped together.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckStopResponse {
     /// All data stays readable without these nodes.
@@ -2396,7 +2396,7 @@ pub struct RepairControlResponse {
     pub message: ::prost::alloc::string::String,
 }
 /// File system metadata of a file.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FileAttributes {
     /// `file` (the default), `folder` or `link`. Only a file has content. By convention, the id of a folder ends with a slash.
@@ -2427,7 +2427,7 @@ pub struct GetUploadLimitsRequest {
     pub file_id: ::prost::alloc::string::String,
 }
 /// Limits of uploads.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UploadLimits {
     /// Size in bytes.
@@ -2502,7 +2502,7 @@ pub struct UploadLimits {
     pub checks_commits: bool,
 }
 /// The quota of a file.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FileQuota {
     /// Its prefix is this many bytes of the file's id, both without a leading slash.
@@ -2522,7 +2522,7 @@ pub struct FileQuota {
     pub file_size: i64,
 }
 /// Uploads to begin or to continue.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[schema(
     examples(
         json!(
@@ -2546,7 +2546,7 @@ pub struct BeginUploadsRequest {
     pub avoid_nodes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A file to upload.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NewUpload {
     #[prost(string, tag = "1")]
@@ -2604,7 +2604,7 @@ pub struct NewUpload {
     pub in_place: bool,
 }
 /// A chunk of an upload.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UploadChunk {
     /// BLAKE3 hash of its content in lowercase hex digits. It is also the id of the chunk.
@@ -2617,7 +2617,7 @@ pub struct UploadChunk {
     pub size: i64,
 }
 /// The storage nodes for uploads.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeginUploadsResponse {
     /// One result for each upload, in the order of the request.
@@ -2632,7 +2632,7 @@ pub struct BeginUploadsResponse {
     pub nodes: ::prost::alloc::vec::Vec<NodeAddress>,
 }
 /// The storage nodes for one upload.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BegunUpload {
     /// Null if the upload has begun.
@@ -2667,7 +2667,7 @@ pub struct BegunUpload {
     pub is_deferred: bool,
 }
 /// The storage nodes for one chunk of an upload.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChunkTargets {
     /// Nodes that have confirmed a copy.
@@ -2692,7 +2692,7 @@ pub struct ChunkTargets {
     pub needs_receipt: bool,
 }
 /// The address of a storage node.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeAddress {
     #[prost(string, tag = "1")]
@@ -2705,7 +2705,7 @@ pub struct NodeAddress {
     pub address: ::prost::alloc::string::String,
 }
 /// The error for one file of a batch request.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Refusal {
     /// gRPC status code.
@@ -2736,7 +2736,7 @@ pub struct Refusal {
     pub cause: ::prost::alloc::string::String,
 }
 /// Uploads to commit.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[schema(
     examples(
         json!(
@@ -2752,7 +2752,7 @@ pub struct CommitUploadsRequest {
     pub uploads: ::prost::alloc::vec::Vec<UploadCommit>,
 }
 /// An upload to commit.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UploadCommit {
     #[prost(string, tag = "1")]
@@ -2794,7 +2794,7 @@ pub struct UploadCommit {
     pub new_version: ::core::option::Option<NewVersion>,
 }
 /// The rules that a write asks for. Each has a refusal of its own.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteRules {
@@ -2825,7 +2825,7 @@ pub struct WriteRules {
     pub allows_other_key: bool,
 }
 /// A begin that the coordinator has only planned. It takes effect together with the commit.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeferredBegin {
     /// As in the request that began it.
@@ -2838,7 +2838,7 @@ pub struct DeferredBegin {
     pub chunks: ::prost::alloc::vec::Vec<ChunkTargets>,
 }
 /// Results of commits.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommitUploadsResponse {
     /// One result for each upload, in the order of the request.
@@ -2848,7 +2848,7 @@ pub struct CommitUploadsResponse {
     pub results: ::prost::alloc::vec::Vec<CommittedUpload>,
 }
 /// Result of one commit.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CommittedUpload {
     /// Null if the upload is now the current file.
@@ -2867,7 +2867,7 @@ pub struct CommittedUpload {
     pub version_id: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// An upload to abort.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[schema(
     examples(
         json!(
@@ -2901,7 +2901,7 @@ pub struct ListUploadsResponse {
     pub next_page_token: ::prost::alloc::string::String,
 }
 /// An upload that is not committed.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UploadSummary {
     /// The file. Its `created_at` is the time at which the upload was last begun.
@@ -2928,7 +2928,7 @@ pub struct ListDeletedFilesResponse {
     pub next_page_token: ::prost::alloc::string::String,
 }
 /// A version of a file that was deleted or replaced, and can be restored.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeletedFile {
     #[prost(message, optional, tag = "1")]
@@ -2987,7 +2987,7 @@ pub struct DeletedFile {
     pub named_since_millis: i64,
 }
 /// A deleted version to restore.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[schema(examples(json!({"file_id":"docs/note.txt", "version":"01a3185c50007be41d09"})))]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreFileRequest {
@@ -3004,7 +3004,7 @@ pub struct RestoreFileRequest {
     pub replaces: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Result of a restore.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreFileResponse {
     #[prost(bool, tag = "1")]
@@ -3021,7 +3021,7 @@ pub struct RestoreFileResponse {
     #[schema(required)]
     pub outcome: ::prost::alloc::string::String,
 }
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[schema(examples(json!({"file_id":"docs/passwords.txt", "dry_run":true})))]
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3049,7 +3049,7 @@ pub struct PurgeVersionsRequest {
     #[serde(default)]
     pub bypass_governance: bool,
 }
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeVersionsResponse {
     #[prost(bool, tag = "1")]
@@ -3091,7 +3091,7 @@ pub struct PurgeVersionsResponse {
     pub locked_versions: ::core::option::Option<i64>,
 }
 /// A file to make of stored content.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[schema(
     examples(
         json!(
@@ -3193,7 +3193,7 @@ pub struct ComposeFileRequest {
     pub new_version: ::core::option::Option<NewVersion>,
 }
 /// A current file, one of its versions, or an upload of the target.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FileSource {
@@ -3216,7 +3216,7 @@ pub struct FileSource {
     pub receipts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Result of a composition.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ComposeFileResponse {
     #[prost(bool, tag = "1")]
@@ -3274,7 +3274,7 @@ pub struct ListFolderRequest {
     pub skip_unknown: bool,
 }
 /// A page of a folder. It can be short or empty.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListFolderResponse {
     /// Files, links and the entries of folders, by id.
@@ -3309,7 +3309,7 @@ pub struct ListFolderResponse {
     pub unknown: ::prost::alloc::vec::Vec<UnknownHistory>,
 }
 /// Files whose state at a moment is not known.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnknownHistory {
     /// The start of their ids.
@@ -3329,7 +3329,7 @@ pub struct UnknownHistory {
     pub reason: ::prost::alloc::string::String,
 }
 /// A version of a file.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FolderEntry {
     #[prost(message, optional, tag = "1")]
@@ -3388,7 +3388,7 @@ pub struct FolderEntry {
     pub earlier_id: ::prost::alloc::string::String,
 }
 /// The ids with a common start.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Subfolder {
     /// It ends with the delimiter.
@@ -3427,7 +3427,7 @@ pub struct GetFileVersionRequest {
     pub upload_id: ::prost::alloc::string::String,
 }
 /// A policy change. Omitted settings are unchanged.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[schema(
     examples(
         json!({"prefix":"docs/", "copies":4, "keep_deleted":"30d", "quota":1000000000})
@@ -3436,7 +3436,7 @@ pub struct GetFileVersionRequest {
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetPolicyRequest {
-    /// `photos/` is a folder, `photos` the folder or the file of that name, and `photos*` all ids that start with `photos`. Empty: all
+    /// `photos/` is a folder, `photos` the folder or the file of that name, and `photos*` all ids that start with `photos`. `/`: all
     /// files. A policy of an older release keeps the name with which it was set.
     #[prost(string, tag = "1")]
     #[serde(default)]
@@ -3491,7 +3491,7 @@ pub struct SetPolicyRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub versions: ::core::option::Option<VersionSettings>,
 }
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VersionSettings {
@@ -3518,7 +3518,7 @@ pub struct VersionSettings {
     pub max_lock: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A version as S3 shows it.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ObjectVersion {
     /// `null` if it was written without versioning.
@@ -3537,7 +3537,7 @@ pub struct ObjectVersion {
     #[schema(required)]
     pub is_held: bool,
 }
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetentionLock {
     /// `governance` or `compliance`.
@@ -3549,7 +3549,7 @@ pub struct RetentionLock {
     #[serde(default)]
     pub until_millis: i64,
 }
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[serde(deny_unknown_fields)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NewVersion {
@@ -3564,6 +3564,7 @@ pub struct NewVersion {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovePolicyRequest {
+    /// `/` for the policy of all files.
     #[prost(string, tag = "1")]
     pub prefix: ::prost::alloc::string::String,
     /// Change nothing, and return the effect.
@@ -3571,7 +3572,7 @@ pub struct RemovePolicyRequest {
     pub dry_run: bool,
 }
 /// Result of a policy change.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangePolicyResponse {
     #[prost(bool, tag = "1")]
@@ -3603,7 +3604,7 @@ pub struct ChangePolicyResponse {
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Predicted effect of a policy change.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PolicyEffect {
     /// Bytes of the copies that repair would make.
@@ -3675,7 +3676,7 @@ pub struct PolicyEffect {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPoliciesRequest {}
 /// All policies.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListPoliciesResponse {
     /// Policies by ascending prefix.
@@ -3695,7 +3696,7 @@ pub struct ListPoliciesResponse {
     pub shared_history_budget: i64,
 }
 /// Settings for the files whose ids start with a prefix. For each setting, the longest prefix that has it wins.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FilePolicy {
     /// Start of the ids of its files. To name the policy in a request, add a star unless it is empty or ends with a slash.
@@ -3781,7 +3782,7 @@ pub struct FilePolicy {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LearnClusterRequest {}
 /// The replicas and the CAs of a cluster. The lists are empty without TLS.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Directory {
     #[prost(string, tag = "1")]
@@ -3823,7 +3824,7 @@ pub struct Directory {
     #[schema(required)]
     pub relays: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListedReplica {
     #[prost(string, tag = "1")]
@@ -3857,7 +3858,7 @@ pub struct ListedReplica {
     pub node_ca: ::prost::alloc::string::String,
 }
 /// A storage node that has not learned the current replicas or CAs.
-#[derive(serde::Serialize, serde::Deserialize, utoipa::ToSchema)]
+#[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeBehind {
     #[prost(string, tag = "1")]

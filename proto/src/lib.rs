@@ -5,9 +5,17 @@
 pub mod batch;
 pub mod capability;
 pub mod following;
+pub mod health;
 pub mod inventory;
 pub mod rest;
 pub mod task;
+
+#[cfg(feature = "openapi")]
+use utoipa::ToSchema;
+#[cfg(not(feature = "openapi"))]
+use zephyrfs_no_schema::ToSchema;
+
+include!("../generated/rpcs.rs");
 
 /// The public API, package `zephyrfs.coordinator`.
 #[allow(missing_docs, unreachable_pub, clippy::all, clippy::pedantic)]

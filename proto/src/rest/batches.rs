@@ -1,8 +1,8 @@
 //! Bodies of the requests that look up or change many files.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+use crate::ToSchema;
 use crate::coordinator::{FileQuota, FileRecord, Refusal};
 
 /// Number of files in one request at most.

@@ -1,24 +1,27 @@
 //! Names of request values with limits. The limits are settings, so the server adds their schemas to the OpenAPI
 //! description.
 
-use utoipa::openapi::{Ref, RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
-
 macro_rules! components {
     ($($(#[$doc:meta])* $name:ident)*) => {
         $(
             $(#[$doc])*
             pub struct $name;
 
-            impl PartialSchema for $name {
-                fn schema() -> RefOr<Schema> {
-                    Ref::from_schema_name(stringify!($name)).into()
+            impl $name {
+                pub const NAME: &str = stringify!($name);
+            }
+
+            #[cfg(feature = "openapi")]
+            impl utoipa::PartialSchema for $name {
+                fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
+                    utoipa::openapi::Ref::from_schema_name(Self::NAME).into()
                 }
             }
 
-            impl ToSchema for $name {
+            #[cfg(feature = "openapi")]
+            impl utoipa::ToSchema for $name {
                 fn name() -> std::borrow::Cow<'static, str> {
-                    stringify!($name).into()
+                    Self::NAME.into()
                 }
             }
         )*

@@ -1,9 +1,9 @@
 //! Bodies for changes and explanations.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::{DrainRecord, TaskRecord};
+use crate::ToSchema;
 use crate::coordinator::{WatchedReplica, WhyNodeTasks};
 
 /// A change: the data of an event that is named after its kind. The fields depend on `change`.

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::WholeNumber;
+#[cfg(feature = "openapi")]
 use super::bounded::{FileId, Id, OptionalId, Span};
+use crate::ToSchema;
 use crate::coordinator::{ClusterMember, ForeignReplica, ListedReplica, NodeBehind, Problem};
 
 /// The replicas of the coordinator, as seen by the responding replica.

@@ -1,13 +1,14 @@
 //! Bodies for files and chunks.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+#[cfg(feature = "openapi")]
 use super::bounded::{
     ChunkIndex, ChunkList, ChunkSize, FileList, FileName, FileSize, Hash, Id, NodeIds, Operation, OptionalId,
 };
 use super::values::null_or_list;
 use super::{ErrorBody, Object, WholeNumber};
+use crate::ToSchema;
 use crate::coordinator as wire;
 use crate::coordinator::RegisterFileResponse;
 
@@ -106,6 +107,7 @@ pub struct RegisterFileResult {
 
 // Generators of clients understand a union of named objects, but no object that contains a union.
 /// Result of one file of a request.
+#[cfg(feature = "openapi")]
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
 #[schema(as = RegisterFileResult)]
@@ -116,6 +118,7 @@ enum FlatFileResult {
 }
 
 /// The file is registered, or no storage node has enough space.
+#[cfg(feature = "openapi")]
 #[derive(Serialize, ToSchema)]
 struct FileResponseResult {
     /// HTTP status that a request with only this file would have: 201 if it is registered.
@@ -126,6 +129,7 @@ struct FileResponseResult {
 }
 
 /// The file was rejected.
+#[cfg(feature = "openapi")]
 #[derive(Serialize, ToSchema)]
 struct FileErrorResult {
     /// HTTP status that a request with only this file would have.

@@ -1,9 +1,10 @@
 //! Bodies of the requests that encrypt stored content in place.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+#[cfg(feature = "openapi")]
 use super::bounded::FileId;
+use crate::ToSchema;
 
 /// A file or a version that is plain, or has a key of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

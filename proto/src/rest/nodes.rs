@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+#[cfg(feature = "openapi")]
 use super::bounded::{Addresses, ByteCount, Capabilities, Count, OptionalId, Percent, Reason, Span};
 use super::values::null_or_list;
 use super::{Object, WholeNumber};
+use crate::ToSchema;
 use crate::coordinator::{NetworkStats, NodeStats, NodeStatus};
 
 /// A node with all details.
@@ -203,7 +204,7 @@ pub struct NodeHeartbeatResponse {
 pub struct DrainRequest {
     /// Start the drain even if there are too few other nodes or too little space. Chunks that fit nowhere else stay on
     /// the node.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub force: Option<bool>,
 }
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+#[cfg(feature = "openapi")]
 use super::bounded::ByteCount;
 use super::{DataSummary, Problem, WholeNumber};
+use crate::ToSchema;
 
 /// Status of repair.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]

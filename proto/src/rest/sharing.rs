@@ -1,10 +1,11 @@
 //! The rights of a caller, and the links with which it shares files through a gateway.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::CallerUser;
+#[cfg(feature = "openapi")]
 use super::bounded::{ByteCount, FileId, OptionalId, Span};
+use crate::ToSchema;
 
 /// The sender of a request, and what it may do.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

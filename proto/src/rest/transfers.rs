@@ -2,9 +2,9 @@
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::NodeRecord;
+use crate::ToSchema;
 use crate::coordinator::{
     BeginUploadsResponse, ChunkOnNode, FileRecord, IssueTicketsResponse, NewUpload, UploadLimits, WriteRules,
 };

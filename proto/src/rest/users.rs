@@ -1,9 +1,10 @@
 //! Users and their credentials.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+#[cfg(feature = "openapi")]
 use super::bounded::{ByteCount, FilePrefix, Id, Span};
+use crate::ToSchema;
 
 /// A user to add.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,9 +1,10 @@
 //! Bodies of the requests about listed versions and their locks.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
+#[cfg(feature = "openapi")]
 use super::bounded::FileId;
+use crate::ToSchema;
 use crate::coordinator::{FileSummary, Refusal, RetentionLock};
 
 /// Id of a version that was written without versioning.

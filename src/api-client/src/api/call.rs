@@ -42,14 +42,13 @@ impl<'r, T: DeserializeOwned> ApiCall<'r, T> {
         }
     }
 
-    /// Creates a call whose response can be long. It is decoded without a JSON tree, which would take most of the time.
-    pub(super) fn long(api: &Api, mut request: Request<'r>) -> Self {
-        request.is_list = true;
-        Self {
-            api: api.clone(),
-            request: Ok(request),
-            decode: ApiResponse::read_list,
-        }
+    /// Marks a call whose response can be long. It is decoded without a JSON tree, which would take most of the time.
+    pub(super) fn long(mut self) -> Self {
+        self.decode = ApiResponse::read_list;
+        self.map_request(|request| Request {
+            is_list: true,
+            ..request
+        })
     }
 }
 
@@ -64,6 +63,18 @@ impl<'r, T> ApiCall<'r, T> {
             retry_safety,
             ..request
         })
+    }
+
+    pub(super) fn query(self, name: &'static str, value: impl Into<String>) -> Self {
+        self.map_request(|request| request.query(name, value))
+    }
+
+    pub(super) fn optional_query(self, name: &'static str, value: Option<impl Into<String>>) -> Self {
+        self.map_request(|request| request.optional_query(name, value))
+    }
+
+    pub(super) fn flag(self, name: &'static str, is_set: bool) -> Self {
+        self.map_request(|request| request.flag(name, is_set))
     }
 
     pub(super) fn retry_for(self, time: Duration) -> Self {

@@ -4,14 +4,14 @@
 
 use std::time::Duration;
 
-use serde_json::json;
+use zephyrfs_operations as op;
 use zephyrfs_proto::rest::{
     BackupResponse, ClusterStatus, ResizeRequest, Success, TransferLeaderRequest, WholeNumber,
 };
 
 use super::{Api, ApiCall, explain_unknown_route};
 use crate::stale::Staleness;
-use crate::{ClientError, Request, RetrySafety, Stream};
+use crate::{ClientError, Request, Stream};
 
 /// Time for retries of a request that may run for an hour. It is enough for an election or a restart. Other causes, such as a
 /// full disk or wrong credentials, need a person.
@@ -32,10 +32,11 @@ impl Api {
     /// Returns the replicas and their leader. If a replica is not ready or knows no leader, the other endpoints are asked
     /// too, and the most current status is returned.
     pub fn cluster_status(&self) -> ApiCall<'static, ClusterStatus> {
-        self.call(Request {
-            staleness: Staleness::of_cluster_status,
-            ..Request::get(["cluster"])
-        })
+        self.call(op::GetClusterStatus, [])
+            .map_request(|request| Request {
+                staleness: Staleness::of_cluster_status,
+                ..request
+            })
     }
 
     /// Transfers leadership to a replica, by default the most up-to-date one.
@@ -43,12 +44,12 @@ impl Api {
         let body = TransferLeaderRequest {
             to: to.map(str::to_owned),
         };
-        self.post(&["cluster", "transfer-leader"], &body, RetrySafety::Unsafe)
+        self.call_with(op::TransferLeader, [], &Some(body))
     }
 
     /// Removes a replica that will not return.
     pub fn remove_member<'r>(&self, name: &'r str) -> ApiCall<'r, Success> {
-        self.call(Request::delete(["cluster", "members", name], RetrySafety::Unsafe))
+        self.call(op::RemoveMember, [name])
     }
 
     /// Changes the number of voting replicas.
@@ -56,37 +57,28 @@ impl Api {
         let body = ResizeRequest {
             replicas: WholeNumber(replicas.into()),
         };
-        self.post(&["cluster", "resize"], &body, RetrySafety::Unsafe)
+        self.call_with(op::ResizeCluster, [], &body)
     }
 
     /// Applies the responding replica's settings that control how data is kept. `force` confirms a shorter retention.
     pub fn apply_settings(&self, force: bool) -> ApiCall<'static, Success> {
-        let request = Request::post(["cluster", "apply-settings"], &json!({}), RetrySafety::Idempotent);
-        let request = request.map(|request| request.flag("force", force));
-        ApiCall::new(self, request.map_err(super::unencodable))
+        self.call(op::ApplySettings, []).flag("force", force)
     }
 
     /// Compares the rows of all replicas. This needs a long timeout.
     pub fn verify_cluster(&self) -> ApiCall<'static, Success> {
-        self.post(&["cluster", "verify"], &json!({}), RetrySafety::Idempotent)
-            .retry_for(RETRY_TIME)
+        self.call(op::VerifyCluster, []).retry_for(RETRY_TIME)
     }
 
     /// Makes the responding replica write a backup. This needs a long timeout.
     pub fn create_backup(&self) -> ApiCall<'static, BackupResponse> {
-        // A second backup does no harm.
-        self.post(
-            &["admin", "database", "backup"],
-            &json!({}),
-            RetrySafety::Idempotent,
-        )
-        .retry_for(RETRY_TIME)
+        self.call(op::BackupDatabase, []).retry_for(RETRY_TIME)
     }
 
     /// Opens a stream of changes, as [`Client::open`](crate::Client::open) does.
     pub async fn watch(&self, query: &WatchQuery<'_>) -> Result<Stream, ClientError> {
         let after = query.after.map(|after| after.to_string());
-        let mut request = Request::get(["watch"]).optional_query("after", after);
+        let mut request = self.request(op::Watch, []).optional_query("after", after);
         if !query.kinds.is_empty() {
             request = request.query("kinds", query.kinds.join(","));
         }

@@ -2,6 +2,7 @@
 
 use reqwest::header::{ACCEPT_ENCODING, HeaderName, HeaderValue, IF_MATCH, InvalidHeaderValue};
 use serde_json::Value;
+use zephyrfs_operations as op;
 use zephyrfs_proto::coordinator::{
     DeletedFile, FileRecord, FileSummary, FindChunksRequest, FindChunksResponse, IssueTicketsRequest,
     IssueTicketsResponse, ListFolderResponse, PurgeVersionsRequest, PurgeVersionsResponse,
@@ -50,6 +51,38 @@ pub struct FolderQuery<'q> {
     pub short_seals: bool,
 }
 
+impl FolderQuery<'_> {
+    fn add_to<'r>(&self, request: Request<'r>) -> Request<'r> {
+        let mut request = request
+            .query("prefix", self.prefix)
+            .flag("exact", self.exact)
+            .flag("with_later", self.with_later)
+            .flag("skip_unknown", self.skip_unknown)
+            .flag("with_sizes", self.with_sizes)
+            .flag("with_copies", self.with_copies);
+        // A mirror reads all pages, often over a home line. For other callers, compression would only cost time.
+        if self.with_copies {
+            request = request.header(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+        }
+        if self.short_seals {
+            request = request.header(
+                HeaderName::from_static("prefer"),
+                HeaderValue::from_static("short-seals"),
+            );
+        }
+        if !self.delimiter.is_empty() {
+            request = request.query("delimiter", self.delimiter);
+        }
+        if !self.start_after.is_empty() {
+            request = request.query("start_after", self.start_after);
+        }
+        if let Some(moment) = self.at {
+            request = moment.add_to(request);
+        }
+        request
+    }
+}
+
 /// A list that [`Api::forward_page`] can read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -71,27 +104,25 @@ impl Api {
 
     /// Returns a file with its chunks.
     pub fn file_info<'r>(&self, id: &'r str) -> ApiCall<'r, GetFileInfoResponse> {
-        ApiCall::long(self, Request::get(["files", id]))
+        self.call(op::GetFileInfo, [id]).long()
     }
 
     /// Like [`Self::file_info`], with the nodes and tickets for the first chunk.
     #[doc(hidden)]
     pub fn file_access<'r>(&self, id: &'r str) -> ApiCall<'r, FileAccess> {
-        ApiCall::long(self, Request::get(["files", id, "access"]))
+        self.call(op::GetFileAccess, [id]).long()
     }
 
     /// Returns a file that its policy makes public, with the nodes and tickets for its first chunk, or only for the given one.
     pub fn public_file<'r>(&self, id: &'r str, chunk_id: Option<&str>) -> ApiCall<'r, FileAccess> {
-        let request = Request::get(["public-files", id]);
-        match chunk_id {
-            Some(chunk_id) => ApiCall::long(self, request.query("chunk_id", chunk_id.to_owned())),
-            None => ApiCall::long(self, request),
-        }
+        self.call(op::GetPublicFile, [id])
+            .optional_query("chunk_id", chunk_id)
+            .long()
     }
 
     /// Returns the CORS rules of a bucket.
     pub fn cors_rules<'r>(&self, bucket: &'r str) -> ApiCall<'r, CorsRules> {
-        self.call(Request::get(["cors-rules", bucket]))
+        self.call(op::GetCorsRules, [bucket])
     }
 
     /// Returns a file without its chunks; `None` if it does not exist. This uses the route of [`Self::folder`].
@@ -117,17 +148,17 @@ impl Api {
 
     /// Returns an earlier or an unfinished version of a file, with its chunks.
     pub fn file_version(&self, id: &str, version: FileVersion<'_>) -> ApiCall<'static, GetFileInfoResponse> {
-        let request = Request::get(["file-version"]).query("id", id);
-        let request = match version {
-            FileVersion::At(moment) => moment.add_to(request),
-            FileVersion::Upload(upload_id) => request.query("upload_id", upload_id),
-        };
-        ApiCall::long(self, request)
+        let call = self.call(op::GetFileVersion, []).query("id", id).long();
+        match version {
+            FileVersion::At(moment) => call.map_request(|request| moment.add_to(request)),
+            FileVersion::Upload(upload_id) => call.query("upload_id", upload_id),
+        }
     }
 
     /// Lists the regular files whose ids start with `prefix`.
     pub fn files(&self, prefix: &str) -> Pages<List<FileSummary>> {
-        Pages::new(self, Request::get(["files"])).with_prefix(prefix)
+        // Without the parameter `id`, all items are summaries.
+        Pages::new(self, self.request(op::ListFiles, [])).with_prefix(prefix)
     }
 
     /// Like [`Self::files`], with links and the entries of folders.
@@ -137,33 +168,8 @@ impl Api {
 
     /// Lists a folder. Unlike [`Self::entries`], this can sum up subfolders and look into the past.
     pub fn folder(&self, query: &FolderQuery<'_>) -> Pages<ListFolderResponse> {
-        let mut request = Request::get(["folder"])
-            .query("prefix", query.prefix)
-            .flag("exact", query.exact)
-            .flag("with_later", query.with_later)
-            .flag("skip_unknown", query.skip_unknown)
-            .flag("with_sizes", query.with_sizes)
-            .flag("with_copies", query.with_copies);
-        // A mirror reads all pages, often over a home line. For other callers, compression would only cost time.
-        if query.with_copies {
-            request = request.header(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
-        }
-        if query.short_seals {
-            request = request.header(
-                HeaderName::from_static("prefer"),
-                HeaderValue::from_static("short-seals"),
-            );
-        }
-        if !query.delimiter.is_empty() {
-            request = request.query("delimiter", query.delimiter);
-        }
-        if !query.start_after.is_empty() {
-            request = request.query("start_after", query.start_after);
-        }
-        if let Some(moment) = query.at {
-            request = moment.add_to(request);
-        }
-        Pages::new(self, request)
+        self.pages(op::ListFolder)
+            .map_request(|request| query.add_to(request))
     }
 
     /// Returns one page of a list to a proxy, which passes on the query parameters of its own caller. The coordinator checks them.
@@ -172,21 +178,18 @@ impl Api {
         list: FileList,
         parameters: Vec<(&'static str, String)>,
     ) -> ApiCall<'static, Value> {
-        let route = match list {
-            FileList::Folder => "folder",
-            FileList::Deleted => "deleted-files",
-            FileList::Health => "fsck",
+        let mut request = match list {
+            FileList::Folder => self.request(op::ListFolder, []),
+            FileList::Deleted => self.request(op::ListDeletedFiles, []),
+            FileList::Health => self.request(op::CheckFiles, []),
         };
-        let request = Request {
-            query: parameters,
-            ..Request::get([route])
-        };
-        ApiCall::long(self, request)
+        request.query = parameters;
+        ApiCall::new(self, Ok(request)).long()
     }
 
     /// Deletes a file. It can be restored for a while.
     pub fn delete_file<'r>(&self, id: &'r str) -> ApiCall<'r, Success> {
-        self.call(Request::delete(["files", id], self.new_key()))
+        self.call(op::DeleteFile, [id])
     }
 
     /// Copies, moves, deletes or restores files. Each has its own result.
@@ -194,9 +197,7 @@ impl Api {
         &self,
         changes: &ChangeFilesRequest,
     ) -> Result<Batch<ChangeFilesResponse>, ClientError> {
-        self.post(&["file-changes"], changes, self.new_key())
-            .batch()
-            .await
+        self.call_with(op::ChangeFiles, [], changes).batch().await
     }
 
     /// Returns files or versions with their chunks. If those are many, only the first files get a result.
@@ -204,9 +205,7 @@ impl Api {
         &self,
         files: &FindFilesRequest,
     ) -> Result<Batch<FindFilesResponse>, ClientError> {
-        self.post(&["file-lookups"], files, RetrySafety::ReadOnly)
-            .batch()
-            .await
+        self.call_with(op::FindFiles, [], files).batch().await
     }
 
     /// Deletes a file if it has this hash. Otherwise the call fails with status 412.
@@ -232,7 +231,7 @@ impl Api {
 
     /// Lists the deleted and replaced versions of the files whose ids start with `prefix`.
     pub fn deleted_files(&self, prefix: &str) -> Pages<List<DeletedFile>> {
-        Pages::new(self, Request::get(["deleted-files"])).with_prefix(prefix)
+        self.pages(op::ListDeletedFiles).with_prefix(prefix)
     }
 
     /// Like [`Self::deleted_files`], with the versions that differ from the next one only in their attributes.
@@ -242,27 +241,26 @@ impl Api {
 
     /// Discards the content of all deleted and replaced versions of a file.
     pub fn purge_versions(&self, request: &PurgeVersionsRequest) -> ApiCall<'static, PurgeVersionsResponse> {
-        self.post(&["deleted-files", "purge"], request, RetrySafety::Idempotent)
-            .slow_on_purpose()
+        self.call_with(op::PurgeVersions, [], request).slow_on_purpose()
     }
 
     /// Makes a deleted or replaced version current again.
     pub fn restore_file(&self, version: &RestoreFileRequest) -> ApiCall<'static, RestoreFileResponse> {
-        self.post(&["deleted-files", "restore"], version, self.new_key())
+        self.call_with(op::RestoreFile, [], version)
     }
 
     /// Returns a chunk with its nodes.
     pub fn chunk<'r>(&self, id: &'r str) -> ApiCall<'r, ChunkDetails> {
-        self.get(&["chunks", id])
+        self.call(op::GetChunk, [id])
     }
 
     /// Returns the nodes of several chunks.
     pub fn find_chunks(&self, chunks: &FindChunksRequest) -> ApiCall<'static, FindChunksResponse> {
-        self.post(&["chunk-locations"], chunks, RetrySafety::ReadOnly)
+        self.call_with(op::FindChunks, [], chunks)
     }
 
     /// Returns tickets, with which storage nodes permit transfers of chunks.
     pub fn issue_tickets(&self, chunks: &IssueTicketsRequest) -> ApiCall<'static, IssueTicketsResponse> {
-        self.post(&["tickets"], chunks, RetrySafety::ReadOnly)
+        self.call_with(op::IssueTickets, [], chunks)
     }
 }

@@ -1,14 +1,14 @@
 //! Routes with which operators encrypt stored content in place.
 
+use zephyrfs_operations as op;
 use zephyrfs_proto::rest::{EncryptInPlaceRequest, EncryptableFile, List, Success};
 
 use super::{Api, ApiCall, Pages};
-use crate::Request;
 
 impl Api {
     /// Lists the current files whose ids start with `prefix`, and that are plain or have a key of the cluster.
     pub fn encryptable_files(&self, prefix: &str) -> Pages<List<EncryptableFile>> {
-        Pages::new(self, Request::get(["encryptable-files"])).with_prefix(prefix)
+        self.pages(op::ListEncryptableFiles).with_prefix(prefix)
     }
 
     /// Like [`Self::encryptable_files`], for all kept versions.
@@ -18,6 +18,6 @@ impl Api {
 
     /// Swaps the chunks of a file or a version for those of a part. The call fails with status 412 if it has changed.
     pub fn encrypt_in_place(&self, swap: &EncryptInPlaceRequest) -> ApiCall<'static, Success> {
-        self.post(&["encryptable-files", "swap"], swap, self.new_key())
+        self.call_with(op::EncryptInPlace, [], swap)
     }
 }

@@ -1,7 +1,7 @@
 //! The typed client of the REST API: one method for each route.
 //!
-//! A method returns an [`ApiCall`], or [`Pages`] for a list. Each method knows how its request may be retried. A failure is a
-//! [`ClientError`], whose [`Cause`] lets callers decide without reading its text.
+//! A method returns an [`ApiCall`], or [`Pages`] for a list. Its route, types and retry rule come from the table in
+//! `zephyrfs-operations`. A failure is a [`ClientError`], whose [`Cause`] lets callers decide without reading its text.
 
 mod access;
 mod call;
@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use zephyrfs_operations::{Method, PREFIX, RestOperation, Retry, Route};
 use zephyrfs_runtime::Random;
 
 use crate::{ApiResponse, Cause, Client, ClientError, IdempotencyKey, Request, RetrySafety};
@@ -120,21 +121,59 @@ impl Api {
         RetrySafety::Keyed(IdempotencyKey::draw(&self.random))
     }
 
-    fn call<'r, T: DeserializeOwned>(&self, request: Request<'r>) -> ApiCall<'r, T> {
-        ApiCall::new(self, Ok(request))
+    /// Calls an operation that takes no body. `ids` fill the placeholders in its path.
+    fn call<'r, O>(&self, operation: O, ids: O::Ids<'r>) -> ApiCall<'r, O::Response>
+    where
+        O: RestOperation<Request = (), Response: DeserializeOwned>,
+    {
+        ApiCall::new(self, Ok(self.request(operation, ids)))
     }
 
-    fn get<'r, T: DeserializeOwned>(&self, path: &[&'r str]) -> ApiCall<'r, T> {
-        self.call(Request::get(path))
+    /// Calls an operation with a body.
+    fn call_with<'r, O>(&self, operation: O, ids: O::Ids<'r>, body: &O::Request) -> ApiCall<'r, O::Response>
+    where
+        O: RestOperation<Request: Serialize, Response: DeserializeOwned>,
+    {
+        let request = serde_json::to_vec(body).map(|body| Request {
+            body: Some(body),
+            ..self.request(operation, ids)
+        });
+        ApiCall::new(self, request.map_err(unencodable))
     }
 
-    fn post<'r, T: DeserializeOwned>(
-        &self,
-        path: &[&'r str],
-        body: &impl Serialize,
-        retry_safety: RetrySafety,
-    ) -> ApiCall<'r, T> {
-        ApiCall::new(self, Request::post(path, body, retry_safety).map_err(unencodable))
+    /// Reads the list that an operation returns in pages.
+    fn pages<O>(&self, operation: O) -> Pages<O::Response>
+    where
+        O: RestOperation<Ids<'static> = [&'static str; 0], Request = (), Response: Page>,
+    {
+        Pages::new(self, self.request(operation, []))
+    }
+
+    /// Returns the request for an operation, for callers that do not decode the response to the type in its row.
+    fn request<'r, O: RestOperation>(&self, _: O, ids: O::Ids<'r>) -> Request<'r> {
+        self.request_to(&O::ROUTE, ids.into_iter().next())
+    }
+
+    /// Not generic, so that all operations share the code.
+    fn request_to<'r>(&self, route: &Route, id: Option<&'r str>) -> Request<'r> {
+        let segments = route.path.trim_start_matches(PREFIX).split('/');
+        let path = segments.map(|segment| match id {
+            Some(id) if segment.starts_with('{') => id,
+            _ => segment,
+        });
+        let retry_safety = match route.retry {
+            Retry::ReadOnly => RetrySafety::ReadOnly,
+            Retry::Keyed => self.new_key(),
+            Retry::Idempotent => RetrySafety::Idempotent,
+            Retry::Unsafe => RetrySafety::Unsafe,
+        };
+        Request {
+            method: route.method.into(),
+            // Some proxies refuse a POST without a body.
+            body: (route.method == Method::Post).then(|| b"{}".to_vec()),
+            retry_safety,
+            ..Request::get(Vec::from_iter(path))
+        }
     }
 }
 

@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use zephyrfs_operations as op;
 use zephyrfs_proto::coordinator::NetworkStats;
 use zephyrfs_proto::rest::{
-    CheckStopResponse, DrainRecord, List, MaintenanceRequest, NodeRecord, NodeStateResponse, Success,
-    UnregisterNodeRequest,
+    CheckStopResponse, DrainRecord, DrainRequest, List, MaintenanceRequest, NodeRecord, NodeStateResponse,
+    Success, UnregisterNodeRequest,
 };
 
 use super::{Api, ApiCall, Pages};
-use crate::Request;
 
 impl Api {
     /// Lists all storage nodes.
     pub fn nodes(&self) -> Pages<List<NodeRecord>> {
-        Pages::new(self, Request::get(["nodes"]))
+        self.pages(op::ListNodes)
     }
 
     /// Lists the storage nodes with a status, such as `draining`.
@@ -25,12 +24,13 @@ impl Api {
 
     /// Returns a storage node.
     pub fn node<'r>(&self, id: &'r str) -> ApiCall<'r, NodeRecord> {
-        self.get(&["nodes", id])
+        self.call(op::GetNode, [id])
     }
 
     /// Returns the totals of all storage nodes.
     pub fn network_stats(&self) -> ApiCall<'static, NetworkStats> {
-        self.get(&["network", "stats"])
+        // Callers do not need the time in the response.
+        ApiCall::new(self, Ok(self.request(op::GetNetworkStats, [])))
     }
 
     /// Checks that all data stays readable if these nodes, and those of a zone, stop together.
@@ -39,41 +39,38 @@ impl Api {
         ids: &[impl AsRef<str>],
         zone: Option<&str>,
     ) -> ApiCall<'static, CheckStopResponse> {
-        let mut request = Request::get(["ok-to-stop"]);
+        let mut call = self.call(op::CheckStop, []);
         for id in ids {
-            request = request.query("node_ids", id.as_ref());
+            call = call.query("node_ids", id.as_ref());
         }
-        self.call(request.optional_query("zone", zone))
+        call.optional_query("zone", zone)
     }
 
     /// Starts to move all chunks away from a node. With `force`, it starts even if the other nodes cannot take them.
     pub fn drain<'r>(&self, id: &'r str, force: bool) -> ApiCall<'r, NodeStateResponse> {
-        self.post(&["nodes", id, "drain"], &drain_options(force), self.new_key())
+        self.call_with(op::DrainNode, [id], &Some(drain_options(force)))
     }
 
     /// Like [`Self::drain`], and unregisters the node afterwards.
     pub fn decommission<'r>(&self, id: &'r str, force: bool) -> ApiCall<'r, NodeStateResponse> {
-        self.post(
-            &["nodes", id, "decommission"],
-            &drain_options(force),
-            self.new_key(),
-        )
+        self.call_with(op::DecommissionNode, [id], &Some(drain_options(force)))
     }
 
     /// Returns the progress of a drain, optionally with up to `chunks` remaining chunks and the reasons why they remain.
     pub fn drain_status<'r>(&self, id: &'r str, chunks: Option<u32>) -> ApiCall<'r, DrainRecord> {
         let chunks = chunks.map(|chunks| chunks.to_string());
-        self.call(Request::get(["nodes", id, "drain"]).optional_query("chunks", chunks))
+        self.call(op::GetDrainStatus, [id])
+            .optional_query("chunks", chunks)
     }
 
     /// Cancels a drain. Chunks that have not moved stay.
     pub fn cancel_drain<'r>(&self, id: &'r str) -> ApiCall<'r, NodeStateResponse> {
-        self.post(&["nodes", id, "cancel-drain"], &json!({}), self.new_key())
+        self.call(op::CancelDrain, [id])
     }
 
     /// Returns a node to service.
     pub fn activate<'r>(&self, id: &'r str) -> ApiCall<'r, NodeStateResponse> {
-        self.post(&["nodes", id, "activate"], &json!({}), self.new_key())
+        self.call(op::ActivateNode, [id])
     }
 
     /// Keeps repair from replacing a node's chunks for some time, in whole seconds.
@@ -85,7 +82,7 @@ impl Api {
         let body = MaintenanceRequest {
             span: format!("{}s", duration.as_secs()),
         };
-        self.post(&["nodes", id, "maintenance"], &body, self.new_key())
+        self.call_with(op::MaintainNode, [id], &body)
     }
 
     /// Unregisters a node without a drain.
@@ -93,10 +90,12 @@ impl Api {
         let body = UnregisterNodeRequest {
             reason: Some(reason.to_owned()),
         };
-        self.post(&["nodes", id, "unregister"], &body, self.new_key())
+        self.call_with(op::UnregisterNode, [id], &Some(body))
     }
 }
 
-fn drain_options(force: bool) -> Value {
-    if force { json!({"force": true}) } else { json!({}) }
+fn drain_options(force: bool) -> DrainRequest {
+    DrainRequest {
+        force: force.then_some(true),
+    }
 }

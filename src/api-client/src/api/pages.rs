@@ -51,9 +51,13 @@ impl<P: Page> Pages<P> {
         }
     }
 
-    pub(super) fn with_filter(mut self, name: &'static str, value: &str) -> Self {
-        self.request = self.request.query(name, value);
+    pub(super) fn map_request(mut self, change: impl FnOnce(Request<'static>) -> Request<'static>) -> Self {
+        self.request = change(self.request);
         self
+    }
+
+    pub(super) fn with_filter(self, name: &'static str, value: &str) -> Self {
+        self.map_request(|request| request.query(name, value))
     }
 
     /// Like [`Self::with_filter`] for a prefix of ids. An empty one is the default, and is left out.
@@ -100,7 +104,7 @@ impl<P: Page> Pages<P> {
         let Some(request) = self.next_request()? else {
             return Ok(None);
         };
-        let page: P = ApiCall::long(&self.api, request).await?;
+        let page: P = ApiCall::new(&self.api, Ok(request)).long().await?;
         self.advance(page.next_page_token());
         Ok(Some(page))
     }
@@ -110,7 +114,7 @@ impl<P: Page> Pages<P> {
         let Some(request) = self.next_request()? else {
             return Ok(None);
         };
-        let page = self.api.call(request).json(notify).await?;
+        let page = ApiCall::new(&self.api, Ok(request)).json(notify).await?;
         self.advance(page.body().get("next_page_token").and_then(Value::as_str));
         Ok(Some(page))
     }

@@ -1,5 +1,6 @@
 //! Routes that create files: uploads, compositions and registrations.
 
+use zephyrfs_operations as op;
 use zephyrfs_proto::coordinator::{
     AbortUploadRequest, BeginUploadsRequest, BeginUploadsResponse, CommitUploadsRequest,
     CommitUploadsResponse, ComposeFileRequest, ComposeFileResponse, UploadLimits, UploadSummary,
@@ -9,8 +10,8 @@ use zephyrfs_proto::rest::{
     Success,
 };
 
-use super::{Api, ApiCall, Pages, unencodable};
-use crate::{ClientError, Request, RetrySafety};
+use super::{Api, ApiCall, Pages};
+use crate::ClientError;
 
 /// The response to a request for several files, each of which has its own result.
 #[derive(Debug)]
@@ -27,7 +28,7 @@ pub struct Batch<T> {
 impl Api {
     /// Returns the limits of uploads. With an id, they include the quota and the policy of that file.
     pub fn upload_limits(&self, id: Option<&str>) -> ApiCall<'static, UploadLimits> {
-        self.call(Request::get(["uploads", "limits"]).optional_query("id", id))
+        self.call(op::GetUploadLimits, []).optional_query("id", id)
     }
 
     /// Begins or renews uploads, and returns the nodes for their chunks.
@@ -35,9 +36,7 @@ impl Api {
         &self,
         uploads: &BeginUploadsRequest,
     ) -> Result<Batch<BeginUploadsResponse>, ClientError> {
-        self.post(&["uploads"], uploads, RetrySafety::Idempotent)
-            .batch()
-            .await
+        self.call_with(op::BeginUploads, [], uploads).batch().await
     }
 
     /// Begins an upload if its checks pass.
@@ -46,8 +45,7 @@ impl Api {
         &self,
         upload: &BeginCheckedUploadRequest,
     ) -> ApiCall<'static, BeginCheckedUploadResponse> {
-        // It can be repeated and changes no file, so a failure leaves no outcome in doubt.
-        self.post(&["uploads", "checked"], upload, RetrySafety::ReadOnly)
+        self.call_with(op::BeginCheckedUpload, [], upload)
     }
 
     /// Makes uploads the current versions of their files.
@@ -55,14 +53,12 @@ impl Api {
         &self,
         uploads: &CommitUploadsRequest,
     ) -> Result<Batch<CommitUploadsResponse>, ClientError> {
-        self.post(&["uploads", "commit"], uploads, self.new_key())
-            .batch()
-            .await
+        self.call_with(op::CommitUploads, [], uploads).batch().await
     }
 
     /// Ends an upload. A retry can find it ended already, and then fails with status 404.
     pub fn abort_upload(&self, upload: &AbortUploadRequest) -> ApiCall<'static, Success> {
-        self.post(&["uploads", "abort"], upload, RetrySafety::Idempotent)
+        self.call_with(op::AbortUpload, [], upload)
     }
 
     /// Like [`Self::abort_upload`], with an idempotency key: a retry reports the result of the first attempt.
@@ -72,7 +68,7 @@ impl Api {
 
     /// Lists the unfinished uploads of the files whose ids start with `prefix`.
     pub fn uploads(&self, prefix: &str) -> Pages<List<UploadSummary>> {
-        Pages::new(self, Request::get(["uploads"])).with_prefix(prefix)
+        self.pages(op::ListUploads).with_prefix(prefix)
     }
 
     /// Like [`Self::uploads`], from the file `start_at` on, and with each multipart upload only once.
@@ -83,7 +79,7 @@ impl Api {
 
     /// Copies, moves or joins files.
     pub fn compose(&self, composition: &ComposeFileRequest) -> ApiCall<'static, ComposeFileResponse> {
-        self.post(&["compositions"], composition, self.new_key())
+        self.call_with(op::ComposeFile, [], composition)
     }
 
     /// Makes a file of uploads that have the content of another file under a new key, and moves that file to it in the same step.
@@ -94,17 +90,13 @@ impl Api {
         moved_from: &str,
         moved_hash: &str,
     ) -> ApiCall<'static, ComposeFileResponse> {
-        let request = Request::post(["compositions"], composition, self.new_key());
-        let request = request.map(|request| {
-            request
-                .query("moved_from", moved_from)
-                .query("moved_hash", moved_hash)
-        });
-        ApiCall::new(self, request.map_err(unencodable))
+        self.compose(composition)
+            .query("moved_from", moved_from)
+            .query("moved_hash", moved_hash)
     }
 
     /// Registers a file whose chunks the caller sends to the nodes afterwards.
     pub fn register_file(&self, file: &RegisterFileRequest) -> ApiCall<'static, RegisterFileResponse> {
-        self.post(&["files", "register"], file, self.new_key())
+        self.call_with(op::RegisterFile, [], file)
     }
 }

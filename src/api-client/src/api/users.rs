@@ -1,27 +1,27 @@
 //! Routes for users and their credentials.
 
+use zephyrfs_operations as op;
 use zephyrfs_proto::rest::{
     AddUserRequest, CreateCredentialRequest, CreatedCredential, CredentialRecord, List, Success, UserFiles,
     UserRecord, UserRemoval,
 };
 
 use super::{Api, ApiCall, Pages};
-use crate::{Request, RetrySafety};
 
 impl Api {
     /// Adds a user, and returns the first sign-in. The request is not retried, because only its response has the token.
     pub fn add_user(&self, user: &AddUserRequest) -> ApiCall<'static, CreatedCredential> {
-        self.post(&["users"], user, RetrySafety::Unsafe)
+        self.call_with(op::AddUser, [], user)
     }
 
     /// Lists the users with their credentials.
     pub fn users(&self) -> Pages<List<UserRecord>> {
-        Pages::new(self, Request::get(["users"]))
+        self.pages(op::ListUsers)
     }
 
     /// Returns one of them.
     pub fn user<'r>(&self, name: &'r str) -> ApiCall<'r, UserRecord> {
-        self.get(&["users", name])
+        self.call(op::GetUser, [name])
     }
 
     /// Removes a user. Repeat the call until the removal is complete.
@@ -30,7 +30,8 @@ impl Api {
             UserFiles::Keep => "keep",
             UserFiles::Delete => "delete",
         };
-        self.call(Request::delete(["users", name], RetrySafety::Idempotent).query("files", files))
+        self.call(op::RemoveUser, [name])
+            .query("files", files)
             .slow_on_purpose()
     }
 
@@ -40,7 +41,7 @@ impl Api {
         name: &'r str,
         credential: &CreateCredentialRequest,
     ) -> ApiCall<'r, CreatedCredential> {
-        self.post(&["users", name, "credentials"], credential, RetrySafety::Unsafe)
+        self.call_with(op::CreateUserCredential, [name], credential)
     }
 
     /// Creates a further credential for this client's user. Like [`Self::create_token`], it is not retried.
@@ -48,16 +49,16 @@ impl Api {
         &self,
         credential: &CreateCredentialRequest,
     ) -> ApiCall<'static, CreatedCredential> {
-        self.post(&["credentials"], credential, RetrySafety::Unsafe)
+        self.call_with(op::CreateCredential, [], credential)
     }
 
     /// Lists the credentials of this client's user. An S3 key or a narrowed credential sees only itself.
     pub fn credentials(&self) -> ApiCall<'static, List<CredentialRecord>> {
-        self.get(&["credentials"])
+        self.call(op::ListCredentials, [])
     }
 
     /// Revokes one of them.
     pub fn revoke_credential<'r>(&self, id: &'r str) -> ApiCall<'r, Success> {
-        self.call(Request::delete(["credentials", id], self.new_key()))
+        self.call(op::RevokeCredential, [id])
     }
 }

@@ -1,22 +1,24 @@
 //! Routes for listed versions and their locks.
 
+use zephyrfs_operations as op;
 use zephyrfs_proto::coordinator::VersionSettings;
 use zephyrfs_proto::rest::{
     ChangeLockRequest, Success, VersionPage, VersionQuery, WithdrawVersionsRequest, WithdrawVersionsResponse,
 };
 
 use super::{Api, ApiCall, Batch};
-use crate::{ClientError, Request, RetrySafety};
+use crate::ClientError;
 
 impl Api {
     /// Returns the settings for versions and locks that are in effect at a prefix.
     pub fn versioning(&self, prefix: &str) -> ApiCall<'static, VersionSettings> {
-        self.call(Request::get(["versioning"]).query("prefix", prefix))
+        self.call(op::GetVersioning, []).query("prefix", prefix)
     }
 
     /// Returns one page of the listed versions. It may be short although more follow.
     pub fn versions(&self, query: &VersionQuery) -> ApiCall<'static, VersionPage> {
-        let mut request = Request::get(["versions"])
+        let mut call = self
+            .call(op::ListVersions, [])
             .query("prefix", &query.prefix)
             .flag("exact", query.exact)
             .optional_query("limit", (query.limit > 0).then(|| query.limit.to_string()));
@@ -27,10 +29,10 @@ impl Api {
             ("version_id", &query.version_id),
         ] {
             if !value.is_empty() {
-                request = request.query(name, value);
+                call = call.query(name, value);
             }
         }
-        ApiCall::long(self, request)
+        call.long()
     }
 
     /// Takes versions off the list. Each has its own result. Their content stays until the retention of their folder ends.
@@ -38,13 +40,11 @@ impl Api {
         &self,
         versions: &WithdrawVersionsRequest,
     ) -> Result<Batch<WithdrawVersionsResponse>, ClientError> {
-        self.post(&["versions", "withdraw"], versions, RetrySafety::Idempotent)
-            .batch()
-            .await
+        self.call_with(op::WithdrawVersions, [], versions).batch().await
     }
 
     /// Changes the retention or the legal hold of a version.
     pub fn change_lock(&self, change: &ChangeLockRequest) -> ApiCall<'static, Success> {
-        self.post(&["locks"], change, RetrySafety::Idempotent)
+        self.call_with(op::ChangeLock, [], change)
     }
 }

@@ -5,12 +5,12 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use zephyrfs_operations::Operation;
 use zephyrfs_service::{Caller, Credential, Identity, Reach};
 use zephyrfs_tls::TOKEN_PREFIX;
 use zephyrfs_trace::Trace;
 
 use super::gate::Gate;
-use super::operations::Operation;
 
 /// Name of clients without credentials.
 const ANONYMOUS: &str = "anonymous";

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use zephyrfs_operations::Flag;
 use zephyrfs_runtime::clock;
 use zephyrfs_service::{Caller as _, Credential, Service, ServiceError};
 
@@ -73,7 +74,7 @@ impl Doubt {
         let denied = match (has_lapsed, &self.credential) {
             (Ok(false), _) => return Ok(()),
             // Operators need the status of a replica that has no state.
-            (Err(_), _) if self.origin.operation.works_without_state() => return Ok(()),
+            (Err(_), _) if self.origin.operation.has(Flag::WorksWithoutState) => return Ok(()),
             (Err(error), _) => return Err(Denied::Unconfirmed(error.to_string())),
             (Ok(true), Credential::Certificate(_)) => Denied::RevokedCertificate,
             (Ok(true), Credential::Token(_) | Credential::Provider(_)) => Denied::invalid_token(),

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use axum::http::{HeaderMap, StatusCode};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
+use zephyrfs_operations::{Flag, Operation};
 use zephyrfs_runtime::clock;
 use zephyrfs_runtime::networks::Networks;
 use zephyrfs_service::{Caller, Identity, Reach, Scope, Service, is_own_token};
@@ -17,7 +18,6 @@ use super::audit::Origin;
 use super::doubt::{CATCH_UP_TIMEOUT, Doubt};
 use super::forwarded::TrustedProxies;
 use super::lapse::{Lapse, wait_for_lapse};
-use super::operations::Operation;
 use super::outsiders::Outsiders;
 use super::provider::Provider;
 use super::tokens::{TokenResult, Tokens, token_in};
@@ -144,7 +144,7 @@ impl Gate {
                 "this replica cannot check the caller's public address now; retry, or use another replica";
             return Err(Denied::Unconfirmed(reason.to_owned()));
         }
-        if operation.introduces_node() && unknown.all(|other| other == address) {
+        if operation.has(Flag::IntroducesNode) && unknown.all(|other| other == address) {
             return Ok(Some(address));
         }
         Err(outsiders.refuse(address))
@@ -261,12 +261,12 @@ impl Gate {
         headers: &HeaderMap,
         token: Option<CheckedToken>,
     ) -> Result<Admitted, Denied> {
-        let identity = if operation.is_anonymous() {
+        let identity = if operation.has(Flag::Anonymous) {
             Err(Denied::Unknown)
         } else {
             identify(client, token)
         };
-        let outsider = if identity.is_ok() || operation.is_open_to_outsiders() {
+        let outsider = if identity.is_ok() || operation.has(Flag::OpenToOutsiders) {
             None
         } else {
             self.check_addresses(operation, client, headers)?
@@ -374,7 +374,8 @@ impl Admitted {
     /// Returns what ends the request, if it is a stream with a credential.
     pub(crate) fn lapse(&self, headers: &HeaderMap) -> Option<Lapse> {
         let origin = &self.origin;
-        let is_checked = origin.operation.is_stream() && origin.identity.is_some() && !origin.gate.is_off();
+        let is_checked =
+            origin.operation.has(Flag::Stream) && origin.identity.is_some() && !origin.gate.is_off();
         is_checked.then(|| wait_for_lapse(Arc::clone(origin), token_in(headers).map(str::to_owned)).boxed())
     }
 

@@ -17,6 +17,7 @@ use tonic::body::Body;
 use tonic::server::NamedService;
 use tonic::service::Routes;
 use tower::Service;
+use zephyrfs_operations::{Flag, Health, Operation, Resources};
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorServiceServer;
 use zephyrfs_runtime::panics;
 use zephyrfs_service::{self as service, ServiceError};
@@ -30,7 +31,7 @@ use super::middleware::{
     WholeMessages, correct_decoding_errors, inflate, log_unmeasured,
 };
 use super::status::status;
-use crate::auth::{CheckedToken, Denied, Doubt, Gate, Lapse, Operation, RESOURCES, RequestToken, UntilLapse};
+use crate::auth::{CheckedToken, Denied, Doubt, Gate, Lapse, RequestToken, UntilLapse};
 use crate::leader::add_leader;
 use crate::memory::BodyMemory;
 use crate::request_trace::start_trace;
@@ -140,8 +141,8 @@ fn operation(path: &str) -> Operation {
     match coordinator_rpc(path) {
         Some(name) => Operation::of_rpc(name),
         // Load balancers have no credentials.
-        _ if path.starts_with(HEALTH) => Operation::of_rpc("Health"),
-        _ => RESOURCES,
+        _ if path.starts_with(HEALTH) => Health::OPERATION,
+        _ => Resources::OPERATION,
     }
 }
 
@@ -285,7 +286,7 @@ impl Parts {
             request.uri().clone(),
         );
         let (service, timeout) = (Arc::clone(&self.service), self.message_timeout);
-        let is_unary = is_coordinator_path(uri.path()) && !operation.is_stream();
+        let is_unary = is_coordinator_path(uri.path()) && !operation.has(Flag::Stream);
         let body_memory = is_unary.then_some(body_memory);
         let future = self.dispatch(
             request.map(|body| schemas.check(uri, memory.track_body(body), timeout, None)),

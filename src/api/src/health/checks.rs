@@ -8,8 +8,8 @@ use zephyrfs_core::engine::EngineStatus;
 
 use super::keep_alive;
 use super::lifecycle::{Lifecycle, Phase};
-use super::report::{Check, Report};
 use super::watchdog::Watchdog;
+use super::{Check, Report};
 
 /// The health checks of this process. Clones share their state.
 #[derive(Clone)]

@@ -7,12 +7,11 @@
 mod checks;
 mod keep_alive;
 mod lifecycle;
-mod report;
 mod routes;
 mod watchdog;
 
 pub use checks::HealthChecks;
 pub use lifecycle::{Lifecycle, ListenerUp, Phase};
-pub use report::{Check, Report, Status};
 pub use routes::router;
 pub use watchdog::Watchdog;
+pub use zephyrfs_proto::health::{Check, Report, Status};

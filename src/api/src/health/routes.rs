@@ -5,11 +5,12 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use zephyrfs_operations::Resources;
 use zephyrfs_tls::ClientInfo;
 
+use super::Report;
 use super::checks::HealthChecks;
-use super::report::Report;
-use crate::auth::{Gate, RESOURCES};
+use crate::auth::Gate;
 use crate::metrics::Metrics;
 
 /// Returns the routes `/live`, `/ready` and `/health`, and `/metrics` if `metrics` is given. Serve them with
@@ -52,7 +53,7 @@ fn respond(report: Report) -> Response {
 async fn respond_with(metrics: &Metrics, gate: &Gate, request: Request) -> Response {
     let client = request.extensions().get::<ClientInfo>();
     let token = gate.checked_token(client, request.headers()).await;
-    match gate.admit(RESOURCES, client, request.headers(), token) {
+    match gate.admit(Resources::OPERATION, client, request.headers(), token) {
         Ok(_) => render(metrics),
         Err(denied) => (denied.http_error().0, denied.to_string()).into_response(),
     }

@@ -8,50 +8,38 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use utoipa::openapi::OpenApi;
+use zephyrfs_operations::{Operation, Route};
 
 use super::api_error::ApiError;
 use super::request::Deadline;
-use crate::auth::{Denied, Gate, Operation, UntilLapse, rpc_name};
+use crate::auth::{Denied, Gate, UntilLapse};
 
 /// Permissions of all routes.
 #[derive(Clone)]
 pub(super) struct RouteAccess {
     gate: Gate,
-    operations: Arc<HashMap<(Method, String), Operation>>,
+    operations: Arc<HashMap<(Method, &'static str), Operation>>,
 }
 
 impl RouteAccess {
-    /// Takes the operations from the description of the API.
-    pub(super) fn new(gate: Gate, description: &OpenApi) -> Self {
-        let mut operations = HashMap::new();
-        for (path, item) in &description.paths.paths {
-            for (method, operation) in [
-                (Method::GET, &item.get),
-                (Method::HEAD, &item.get),
-                (Method::PUT, &item.put),
-                (Method::POST, &item.post),
-                (Method::DELETE, &item.delete),
-            ] {
-                if let Some(operation) = operation {
-                    let id = operation.operation_id.as_deref().unwrap_or_default();
-                    operations.insert((method, path.clone()), Operation::of_rpc(&rpc_name(id)));
-                }
-            }
-        }
+    pub(super) fn new(gate: Gate, routes: &[Route]) -> Self {
+        let operations = routes
+            .iter()
+            .map(|route| ((route.method.into(), route.path), route.operation));
         Self {
             gate,
-            operations: Arc::new(operations),
+            operations: Arc::new(operations.collect()),
         }
     }
 
     fn operation(&self, request: &Request) -> Operation {
-        let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-        let key = (request.method().clone(), route.unwrap_or_default().to_owned());
-        self.operations
-            .get(&key)
-            .copied()
-            .unwrap_or(Operation::of_rpc(""))
+        let method = match *request.method() {
+            Method::HEAD => Method::GET,
+            _ => request.method().clone(),
+        };
+        let path = request.extensions().get().map_or("", MatchedPath::as_str);
+        let operation = self.operations.get(&(method, path));
+        operation.copied().unwrap_or(Operation::UNKNOWN)
     }
 }
 

@@ -3,10 +3,8 @@
 use std::io::{self, Write as _};
 
 use axum::body::{Body, to_bytes};
-use axum::extract::Request;
 use axum::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, VARY};
 use axum::http::{HeaderMap, HeaderValue};
-use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -22,12 +20,10 @@ const MIN_BYTES: u64 = 16 << 10;
 /// Higher levels take longer, and gain little on hashes.
 const LEVEL: Compression = Compression::new(5);
 
-/// Middleware for routes whose responses are in memory.
-pub(super) async fn compress(request: Request, next: Next) -> Response {
-    let is_accepted = accepts_gzip(request.headers());
-    let response = next.run(request).await;
+/// Compresses a response that is in memory, if the headers of its request accept that.
+pub(super) async fn compress(response: Response, request_headers: &HeaderMap) -> Response {
     let size = response.body().size_hint().exact();
-    if !is_accepted || size.is_none_or(|size| size < MIN_BYTES) {
+    if !accepts_gzip(request_headers) || size.is_none_or(|size| size < MIN_BYTES) {
         return response;
     }
     let (mut head, body) = response.into_parts();

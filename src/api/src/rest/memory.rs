@@ -8,10 +8,10 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use http_body::Body as _;
+use zephyrfs_operations::Operation;
 use zephyrfs_service::{Scope, ServiceError};
 
 use super::api_error::ApiError;
-use crate::auth::Operation;
 use crate::memory::{BodyMemory, Exhausted, SMALL_BODY};
 
 impl From<Exhausted> for ApiError {

@@ -38,6 +38,15 @@ impl<B> JsonResponse<B> {
         Self { status, ..self }
     }
 
+    /// Replaces the status 200 by the one with which a route succeeds. A rejection keeps its status.
+    pub(super) fn with_success(self, success: StatusCode) -> Self {
+        if self.status == StatusCode::OK {
+            self.with_status(success)
+        } else {
+            self
+        }
+    }
+
     /// Returns the status and the body.
     pub(super) fn into_parts(self) -> (StatusCode, B) {
         (self.status, self.body)
@@ -58,9 +67,8 @@ pub(super) fn respond<T, B>(
     }
 }
 
-/// Like [`respond`], with another status. A domain error has the same type of body, with its own status.
+/// Like [`respond`], but a domain error has the same type of body, with its own status.
 pub(super) fn respond_or_reject<T, B: RejectionMessage>(
-    status: StatusCode,
     result: Result<At<T>, ServiceError>,
     convert: impl FnOnce(T) -> B,
 ) -> ApiResult<B> {
@@ -70,7 +78,7 @@ pub(super) fn respond_or_reject<T, B: RejectionMessage>(
             index: error.applied_index(),
             body: B::rejection(error.to_string()),
         }),
-        result => respond(result, convert).map(|response| response.with_status(status)),
+        result => respond(result, convert),
     }
 }
 

@@ -9,8 +9,6 @@ use axum::http::Method;
 use axum::middleware::{from_fn, from_fn_with_state, map_request, map_request_with_state};
 use tokio_util::sync::CancellationToken;
 use tower::Layer as _;
-use utoipa::openapi::OpenApi;
-use utoipa_axum::router::OpenApiRouter;
 use zephyrfs_server::Listener;
 use zephyrfs_server::http::{self, AllowedHosts, ServerOptions};
 use zephyrfs_service::Service;
@@ -19,17 +17,14 @@ use super::access::{RouteAccess, check_access};
 use super::cors::{self, OriginError};
 use super::fallback::{reject_long_targets, unknown_method, unknown_route};
 use super::foreign_pages::{Pages, refuse_foreign_pages};
+use super::handler::Handlers;
 use super::memory::count_memory;
+use super::openapi::Description;
+use super::page;
 use super::request::{declared_routes, receive, set_deadline};
 use super::response::add_leader_header;
-use super::routes::{
-    admin, batches, checks, chunks, cluster, deletions, files, folders, keys, links, monitoring, network,
-    node_states, nodes, policies, public, repair, tasks, tokens, transfers, uploads, users, watch, welcome,
-    why,
-};
 use super::slow::follow_request;
 use super::state::RestState;
-use super::{openapi, page};
 use crate::auth::Gate;
 use crate::foreign_hosts::refuse_foreign_hosts;
 use crate::health::HealthChecks;
@@ -42,6 +37,9 @@ pub enum RestError {
     /// `http.cors_origins` is invalid.
     #[error(transparent)]
     Origin(#[from] OriginError),
+    /// The program was built with a damaged API description.
+    #[error("cannot read the generated API description: {0}")]
+    Description(#[from] serde_json::Error),
 }
 
 /// The REST API with all routes and middleware.
@@ -74,12 +72,13 @@ impl Rest {
         } = options;
         server.keep_alive = Some(health.keep_alive());
         let cors = cors::layer(&cors_origins)?;
-        let (router, mut description) = described_routes();
-        openapi::complete(&mut description, service.limits());
-        let access = RouteAccess::new(gate.clone(), &description);
+        let handlers = Handlers::all();
+        let routes = handlers.routes();
+        let description = Description::new(&routes, service.limits())?;
+        let access = RouteAccess::new(gate.clone(), &routes);
         let state = RestState {
             service,
-            routes: Arc::new(declared_routes(&description)),
+            routes: Arc::new(declared_routes(&routes, &description)),
             health,
             max_body_size,
             request_timeout,
@@ -88,12 +87,13 @@ impl Rest {
             file_manager_url: file_manager_url.into(),
         };
         // The last layer sees a request first. So all requests are counted, and error responses have CORS headers too.
-        let router = router
+        let router = handlers
+            .into_router()
             .with_state(state.clone())
             .route_layer(map_request_with_state(state.clone(), receive))
             .layer(from_fn_with_state(body_memory, count_memory))
             .layer(from_fn_with_state(access, check_access))
-            .merge(openapi::routes(description))
+            .merge(description.into_router())
             .merge(page::routes())
             .method_not_allowed_fallback(unknown_method)
             .fallback(unknown_route)
@@ -153,39 +153,6 @@ async fn find_registered(mut request: Request) -> Request {
         *request.uri_mut() = uri;
     }
     request
-}
-
-/// Returns all routes with their description.
-fn described_routes() -> (Router<RestState>, OpenApi) {
-    OpenApiRouter::with_openapi(openapi::begin())
-        .merge(welcome::routes())
-        .merge(nodes::routes())
-        .merge(node_states::routes())
-        .merge(files::routes())
-        .merge(uploads::routes())
-        .merge(transfers::routes())
-        .merge(batches::routes())
-        .merge(super::routes::in_place::routes())
-        .merge(super::routes::versions::routes())
-        .merge(keys::routes())
-        .merge(public::routes())
-        .merge(folders::routes())
-        .merge(policies::routes())
-        .merge(chunks::routes())
-        .merge(tasks::routes())
-        .merge(watch::routes())
-        .merge(repair::routes())
-        .merge(deletions::routes())
-        .merge(checks::routes())
-        .merge(why::routes())
-        .merge(network::routes())
-        .merge(cluster::routes())
-        .merge(tokens::routes())
-        .merge(users::routes())
-        .merge(links::routes())
-        .merge(monitoring::routes())
-        .merge(admin::routes())
-        .split_for_parts()
 }
 
 /// Options of the REST API. The defaults are those of the configuration.

@@ -1,10 +1,9 @@
 //! Adds the responses and headers that routes share.
 
-use std::collections::BTreeMap;
+use serde_json::{Value, json};
+use zephyrfs_operations::{Flag, Method, Route};
 
-use utoipa::openapi::header::Header;
-use utoipa::openapi::path::{HttpMethod, Operation};
-use utoipa::openapi::{Content, HeaderBuilder, ObjectBuilder, Ref, RefOr, Response, ResponseBuilder, Type};
+use super::reference;
 
 /// The only response without a body.
 const HEAD_TOO_LARGE: &str = "431";
@@ -13,7 +12,7 @@ const HEAD_TOO_LARGE: &str = "431";
 struct SharedError {
     status: &'static str,
     description: &'static str,
-    applies: fn(&HttpMethod, &Operation) -> bool,
+    applies: fn(&Route, &Value) -> bool,
 }
 
 const SHARED_ERRORS: [SharedError; 12] = [
@@ -25,12 +24,12 @@ const SHARED_ERRORS: [SharedError; 12] = [
     SharedError {
         status: "403",
         description: "The request comes from a web page whose origin is not in `http.cors_origins`.",
-        applies: |method, _| !matches!(method, HttpMethod::Get),
+        applies: |route, _| route.method != Method::Get,
     },
     SharedError {
         status: "408",
         description: "The request body did not arrive in time.",
-        applies: |_, operation| operation.request_body.is_some(),
+        applies: |_, operation| has_body(operation),
     },
     SharedError {
         status: "413",
@@ -45,12 +44,12 @@ const SHARED_ERRORS: [SharedError; 12] = [
     SharedError {
         status: "415",
         description: "The content type of the request body is not JSON.",
-        applies: |_, operation| operation.request_body.is_some(),
+        applies: |_, operation| has_body(operation),
     },
     SharedError {
         status: "422",
         description: "The idempotency key was used for a different request.",
-        applies: |_, operation| executes_one_command(operation),
+        applies: executes_one_command,
     },
     SharedError {
         status: HEAD_TOO_LARGE,
@@ -75,82 +74,53 @@ const SHARED_ERRORS: [SharedError; 12] = [
     SharedError {
         status: "409",
         description: "The request conflicts with stored data or with a concurrent request.",
-        applies: |method, operation| !matches!(method, HttpMethod::Get) && executes_one_command(operation),
+        applies: |route, operation| route.method != Method::Get && executes_one_command(route, operation),
     },
 ];
 
-/// Adds the shared error responses that a route does not describe itself.
-pub(super) fn add_errors(method: &HttpMethod, operation: &mut Operation) {
+/// Adds the shared errors that a route does not describe itself, and the headers that every response can have.
+pub(super) fn add_shared(route: &Route, operation: &mut Value) {
     for error in SHARED_ERRORS {
-        if (error.applies)(method, operation) {
-            operation
-                .responses
-                .responses
-                .entry(error.status.to_owned())
-                .or_insert_with(|| RefOr::T(error_response(&error)));
+        if (error.applies)(route, operation) && operation["responses"].get(error.status).is_none() {
+            operation["responses"][error.status] = error_response(&error);
+        }
+    }
+    for (status, response) in operation["responses"].as_object_mut().into_iter().flatten() {
+        if status != HEAD_TOO_LARGE {
+            response["headers"] = headers();
         }
     }
 }
 
-fn error_response(error: &SharedError) -> Response {
-    let response = ResponseBuilder::new().description(error.description);
-    if error.status == HEAD_TOO_LARGE {
-        // This error occurs before there is a request for a handler.
-        return response.build();
+fn error_response(error: &SharedError) -> Value {
+    let mut response = json!({"description": error.description});
+    // That error occurs before there is a request for a handler.
+    if error.status != HEAD_TOO_LARGE {
+        response["content"] = json!({"application/json": {"schema": reference("Error")}});
     }
     response
-        .content(
-            "application/json",
-            Content::new(Some(Ref::from_schema_name("Error"))),
-        )
-        .build()
 }
 
-/// Adds the headers that every response can have.
-pub(super) fn add_headers(operation: &mut Operation) {
-    for (status, response) in &mut operation.responses.responses {
-        if status == HEAD_TOO_LARGE {
-            continue;
-        }
-        if let RefOr::T(response) = response {
-            response.headers = BTreeMap::from([
-                ("X-Applied-Index".to_owned(), applied_index().into()),
-                ("X-Leader".to_owned(), leader().into()),
-            ]);
-        }
-    }
+fn headers() -> Value {
+    json!({
+        "X-Applied-Index": {
+            "description": "Index at which the write took effect or the read was answered.",
+            "schema": {"type": "integer", "minimum": 0},
+        },
+        "X-Leader": {
+            "description": "Address of the leader's gRPC API. Omitted while it is unknown.",
+            "schema": {"type": "string"},
+        },
+    })
 }
 
-fn applied_index() -> Header {
-    let schema = ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(0));
-    HeaderBuilder::new()
-        .schema(Some(schema))
-        .description(Some(
-            "Index at which the write took effect or the read was answered.",
-        ))
-        .build()
-}
-
-fn leader() -> Header {
-    HeaderBuilder::new()
-        .schema(Some(ObjectBuilder::new().schema_type(Type::String)))
-        .description(Some(
-            "Address of the leader's gRPC API. Omitted while it is unknown.",
-        ))
-        .build()
+fn has_body(operation: &Value) -> bool {
+    operation.get("requestBody").is_some()
 }
 
 /// Returns true if the status of a response is the result of one command with an idempotency key.
-fn executes_one_command(operation: &Operation) -> bool {
-    // Each of its files has a result of its own.
-    if matches!(
-        operation.operation_id.as_deref(),
-        Some("register_files" | "commit_uploads" | "change_files")
-    ) {
-        return false;
-    }
-    let parameters = operation.parameters.as_deref().unwrap_or_default();
-    parameters
-        .iter()
-        .any(|parameter| matches!(parameter, RefOr::T(parameter) if parameter.name == "Idempotency-Key"))
+fn executes_one_command(route: &Route, operation: &Value) -> bool {
+    let mut parameters = operation["parameters"].as_array().into_iter().flatten();
+    let takes_key = parameters.any(|parameter| parameter["name"] == "Idempotency-Key");
+    takes_key && !route.operation.has(Flag::ResultPerFile)
 }

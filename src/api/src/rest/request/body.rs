@@ -4,55 +4,24 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
-use axum::extract::{FromRequest, Request, State};
+use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout_at};
+use zephyrfs_operations::{Flag, Operation, PREFIX};
 use zephyrfs_runtime::text;
 use zephyrfs_service::{Scope, ServiceError};
 use zephyrfs_trace::{Stage, StageTimer};
 
 use super::deadline::Deadline;
 use super::json;
-use crate::auth::Operation;
 use crate::block_buffer::BlockBuffer;
 use crate::memory::{Reservation, SMALL_BODY, max_entries};
 use crate::rest::api_error::ApiError;
-use crate::rest::dto::Object;
 use crate::rest::state::RestState;
-
-/// A JSON object as request body.
-#[derive(Debug)]
-pub(in crate::rest) struct JsonBody<T>(pub(in crate::rest) T);
-
-/// A JSON object as request body; null and an empty body are also valid.
-#[derive(Debug)]
-pub(in crate::rest) struct OptionalJsonBody<T>(pub(in crate::rest) T);
-
-impl<T: DeserializeOwned> FromRequest<RestState> for JsonBody<T> {
-    type Rejection = ApiError;
-
-    async fn from_request(request: Request, _: &RestState) -> Result<Self, ApiError> {
-        match parse(request)? {
-            Some(Object(value)) => Ok(Self(value)),
-            None => Err(ApiError::invalid("body: is missing; send a JSON object")),
-        }
-    }
-}
-
-impl<T: DeserializeOwned + Default> FromRequest<RestState> for OptionalJsonBody<T> {
-    type Rejection = ApiError;
-
-    async fn from_request(request: Request, _: &RestState) -> Result<Self, ApiError> {
-        let value: Option<Option<Object<T>>> = parse(request)?;
-        Ok(Self(
-            value.flatten().map(|Object(value)| value).unwrap_or_default(),
-        ))
-    }
-}
 
 /// Part of a body that the audit log may show, in bytes.
 const MAX_DESCRIBED: usize = 500;
@@ -72,10 +41,7 @@ pub(in crate::rest) async fn receive(
         .get::<Operation>()
         .ok_or(ServiceError::Internal)?;
     // The status page and the probe have no parameters, and other programs add theirs to these addresses.
-    if parts.method.is_safe()
-        && operation.permission.is_nothing()
-        && !parts.uri.path().starts_with("/api/v1/")
-    {
+    if parts.method.is_safe() && operation.permission.is_nothing() && !parts.uri.path().starts_with(PREFIX) {
         return Ok(Request::from_parts(parts, body));
     }
     state.routes.check_head(&parts)?;
@@ -104,29 +70,33 @@ pub(in crate::rest) async fn receive(
     Ok(Request::from_parts(parts, Body::empty()))
 }
 
-/// Parses the body as a second type. `None` if it is invalid, which [`JsonBody`] reports.
+/// Parses the body as a second type. `None` if it is invalid, which [`parse`] reports.
 pub(in crate::rest) fn peek<T: DeserializeOwned>(parts: &Parts) -> Option<T> {
     let Received(bytes) = parts.extensions.get()?;
     json::read(bytes).ok()
 }
 
 /// Parses the received body. `None` if it is empty.
-fn parse<T: DeserializeOwned>(request: Request) -> Result<Option<T>, ApiError> {
-    let (mut parts, _) = request.into_parts();
+pub(super) fn parse<T: DeserializeOwned>(parts: &mut Parts) -> Result<Option<T>, ApiError> {
+    take_json(parts)?.map(|bytes| json::read(&bytes)).transpose()
+}
+
+/// Takes the received body, and adds it to the audit log. `None` if it is empty.
+fn take_json(parts: &mut Parts) -> Result<Option<Bytes>, ApiError> {
     let Received(bytes) = parts.extensions.remove().ok_or(ServiceError::Internal)?;
     if bytes.is_empty() {
         return Ok(None);
     }
     require_json(&parts.headers)?;
     let operation = parts.extensions.get::<Operation>();
-    let is_secret = operation.is_some_and(|operation| operation.has_secret_body());
+    let is_secret = operation.is_some_and(|operation| operation.has(Flag::SecretBody));
     if !is_secret && let Some(scope) = parts.extensions.get::<Scope>() {
         scope.describe(format_args!(
             "{}",
             String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_DESCRIBED)])
         ));
     }
-    json::read(&bytes).map(Some)
+    Ok(Some(bytes))
 }
 
 async fn read_all(

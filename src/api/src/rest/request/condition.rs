@@ -1,27 +1,10 @@
 //! Conditional writes with `If-Match` and `If-None-Match`. A write either checks its condition or is refused.
 
-use axum::extract::FromRequestParts;
 use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
-use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
-use utoipa::IntoParams;
 use zephyrfs_service::FileRegistration;
 
 use crate::rest::api_error::ApiError;
-use crate::rest::dto::{AnyVersion, FileTag};
-
-/// Header parameters for conditional writes of files.
-#[derive(IntoParams)]
-#[into_params(parameter_in = Header)]
-#[allow(dead_code, reason = "describes what `Condition` reads")]
-pub(in crate::rest) struct ConditionParams {
-    /// Hash that the existing file must have, in quotes.
-    #[param(rename = "If-Match", value_type = FileTag, required = false)]
-    if_match: Option<String>,
-    /// `*`: the file must not exist.
-    #[param(rename = "If-None-Match", value_type = AnyVersion, required = false)]
-    if_none_match: Option<String>,
-}
 
 /// Condition of a write to a file.
 pub(in crate::rest) enum Condition {
@@ -32,6 +15,26 @@ pub(in crate::rest) enum Condition {
 }
 
 impl Condition {
+    pub(in crate::rest) fn of(headers: &HeaderMap) -> Result<Self, ApiError> {
+        match (header(headers, &IF_MATCH)?, header(headers, &IF_NONE_MATCH)?) {
+            (None, None) => Ok(Self::Always),
+            (None, Some("*")) => Ok(Self::Hash(String::new())),
+            (Some(_), Some("*")) => Err(contradiction("If-Match and If-None-Match")),
+            (_, Some(_)) => Err(ApiError::invalid("If-None-Match: only * is supported")),
+            (Some("*"), None) => Ok(Self::Exists),
+            (Some(list), None) if list.contains("\",") => {
+                Err(ApiError::invalid("If-Match: only one hash is supported"))
+            }
+            (Some(tag), None) => {
+                let hash = tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"'));
+                match hash.unwrap_or(tag) {
+                    "" => Err(no_hash()),
+                    hash => Ok(Self::Hash(hash.to_owned())),
+                }
+            }
+        }
+    }
+
     /// Adds the condition to a registration, which may have its own.
     pub(in crate::rest) fn add_to(
         &self,
@@ -58,33 +61,6 @@ impl Condition {
         match self {
             Self::Always | Self::Exists => None,
             Self::Hash(hash) => Some(hash),
-        }
-    }
-}
-
-impl<S: Sync> FromRequestParts<S> for Condition {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        match (
-            header(&parts.headers, &IF_MATCH)?,
-            header(&parts.headers, &IF_NONE_MATCH)?,
-        ) {
-            (None, None) => Ok(Self::Always),
-            (None, Some("*")) => Ok(Self::Hash(String::new())),
-            (Some(_), Some("*")) => Err(contradiction("If-Match and If-None-Match")),
-            (_, Some(_)) => Err(ApiError::invalid("If-None-Match: only * is supported")),
-            (Some("*"), None) => Ok(Self::Exists),
-            (Some(list), None) if list.contains("\",") => {
-                Err(ApiError::invalid("If-Match: only one hash is supported"))
-            }
-            (Some(tag), None) => {
-                let hash = tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"'));
-                match hash.unwrap_or(tag) {
-                    "" => Err(no_hash()),
-                    hash => Ok(Self::Hash(hash.to_owned())),
-                }
-            }
         }
     }
 }

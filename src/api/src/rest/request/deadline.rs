@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use axum::extract::{FromRequestParts, Request, State};
+use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName};
 use axum::middleware::Next;
@@ -24,7 +24,7 @@ pub(in crate::rest) struct Deadline(pub(in crate::rest) Instant);
 
 /// Deadline set by the client, if any. It ends an event stream, which may last longer than other requests.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::rest) struct ClientDeadline(pub(in crate::rest) Option<Instant>);
+pub(super) struct ClientDeadline(pub(super) Option<Instant>);
 
 /// Middleware that sets the deadline of a request.
 pub(in crate::rest) async fn set_deadline(
@@ -72,23 +72,6 @@ impl Deadline {
             .get()
             .copied()
             .unwrap_or_else(|| Self(clock::now() + state.request_timeout))
-    }
-}
-
-impl FromRequestParts<RestState> for Deadline {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, state: &RestState) -> Result<Self, ApiError> {
-        Ok(Self::of(parts, state))
-    }
-}
-
-impl FromRequestParts<RestState> for ClientDeadline {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &RestState) -> Result<Self, ApiError> {
-        let deadline = parts.extensions.get().copied();
-        Ok(deadline.unwrap_or(Self(None)))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Parses the path, query, headers and body of requests. Errors name the invalid part.
 
 mod body;
+mod call;
 mod condition;
 mod context;
 mod deadline;
@@ -9,12 +10,10 @@ mod query;
 mod rights;
 mod safeguards;
 
-pub(super) use body::{JsonBody, OptionalJsonBody, peek, receive};
-pub(super) use condition::{Condition, ConditionParams};
-pub(super) use context::{
-    BatchIdempotencyParams, FreshnessParams, IdempotencyParams, ReadContext, WriteContext,
-};
-pub(super) use deadline::{ClientDeadline, Deadline, set_deadline};
-pub(super) use query::{FromQuery, PathId, Query, QueryPairs};
+pub(super) use body::{peek, receive};
+pub(super) use call::Call;
+pub(super) use condition::Condition;
+pub(super) use deadline::{Deadline, set_deadline};
+pub(super) use query::{FromQuery, QueryPairs};
 pub(super) use rights::Rights;
 pub(super) use safeguards::declared_routes;

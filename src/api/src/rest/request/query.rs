@@ -2,16 +2,10 @@
 
 use std::ops::RangeInclusive;
 
-use axum::extract::{FromRequestParts, Path};
-use axum::http::request::Parts;
 use percent_encoding::percent_decode_str;
 use zephyrfs_service::Limits;
 
 use crate::rest::api_error::ApiError;
-use crate::rest::state::RestState;
-
-/// Extracts a type from the query.
-pub(in crate::rest) struct Query<Q>(pub(in crate::rest) Q);
 
 /// A type that can be parsed from a query.
 pub(in crate::rest) trait FromQuery: Sized {
@@ -20,15 +14,6 @@ pub(in crate::rest) trait FromQuery: Sized {
     /// # Errors
     /// 400 with the name of the invalid parameter.
     fn from_query(pairs: &QueryPairs<'_>, limits: &Limits) -> Result<Self, ApiError>;
-}
-
-impl<Q: FromQuery> FromRequestParts<RestState> for Query<Q> {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, state: &RestState) -> Result<Self, ApiError> {
-        let pairs = QueryPairs::new(parts.uri.query().unwrap_or_default());
-        Q::from_query(&pairs, state.service.limits()).map(Self)
-    }
 }
 
 /// The encoded names and values of a query.
@@ -117,21 +102,6 @@ fn decode(part: &str) -> Option<String> {
         .decode_utf8()
         .ok()
         .map(|text| text.into_owned())
-}
-
-/// The decoded id in a path. The service validates it.
-pub(in crate::rest) struct PathId(pub(in crate::rest) String);
-
-impl FromRequestParts<RestState> for PathId {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, state: &RestState) -> Result<Self, ApiError> {
-        match Path::<String>::from_request_parts(parts, state).await {
-            Ok(Path(id)) => Ok(Self(id)),
-            // The routes that use this have exactly one parameter, so only its encoding can be invalid.
-            Err(_) => Err(ApiError::invalid("the id in the path is not UTF-8")),
-        }
-    }
 }
 
 #[cfg(test)]

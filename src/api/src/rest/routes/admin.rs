@@ -1,66 +1,33 @@
 //! Routes for database administration.
 
-use axum::extract::State;
-use utoipa_axum::{router::OpenApiRouter, routes};
+use zephyrfs_operations as op;
 
 use crate::convert::Convert;
 use crate::rest::dto::{BackupResponse, CleanupResponse, DatabaseStatsResponse};
-use crate::rest::request::{ClientDeadline, Deadline};
+use crate::rest::handler::Handler;
+use crate::rest::request::{Call, Deadline};
 use crate::rest::response::{ApiResult, respond};
-use crate::rest::state::RestState;
 
-pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
-    OpenApiRouter::default()
-        .routes(routes!(stats))
-        .routes(routes!(backup))
-        .routes(routes!(cleanup))
+impl Handler for op::GetDatabaseStats {
+    async fn handle(call: Call) -> ApiResult<DatabaseStatsResponse> {
+        let context = call.deadline().into();
+        let result = call.service().cluster.database_stats(context).await;
+        respond(result, DatabaseStatsResponse::convert)
+    }
 }
 
-/// Get database statistics of this replica
-#[utoipa::path(
-    get, path = "/api/v1/admin/database/stats", operation_id = "get_database_stats", tag = "admin",
-    responses((status = 200, description = "Sizes and row counts", body = DatabaseStatsResponse)),
-)]
-pub(in crate::rest) async fn stats(
-    State(state): State<RestState>,
-    deadline: Deadline,
-) -> ApiResult<DatabaseStatsResponse> {
-    respond(
-        state.service.cluster.database_stats(deadline.into()).await,
-        DatabaseStatsResponse::convert,
-    )
+impl Handler for op::BackupDatabase {
+    async fn handle(call: Call) -> ApiResult<BackupResponse> {
+        let deadline = call.client_deadline().map_or(call.deadline(), Deadline);
+        let result = call.service().backups.backup(deadline.into()).await;
+        respond(result, BackupResponse::convert)
+    }
 }
 
-/// Write a consistent backup to the configured location
-///
-/// The `Request-Timeout` header may exceed the limit for other requests.
-#[utoipa::path(
-    post, path = "/api/v1/admin/database/backup", operation_id = "backup_database", tag = "admin",
-    responses((status = 200, description = "The backup is complete and was read back.", body = BackupResponse)),
-)]
-pub(in crate::rest) async fn backup(
-    State(state): State<RestState>,
-    Deadline(default): Deadline,
-    ClientDeadline(chosen): ClientDeadline,
-) -> ApiResult<BackupResponse> {
-    let deadline = Deadline(chosen.unwrap_or(default));
-    respond(
-        state.service.backups.backup(deadline.into()).await,
-        BackupResponse::convert,
-    )
-}
-
-/// Remove expired data now
-#[utoipa::path(
-    post, path = "/api/v1/admin/database/cleanup", operation_id = "cleanup_database", tag = "admin",
-    responses((status = 200, description = "Number of removed rows", body = CleanupResponse)),
-)]
-pub(in crate::rest) async fn cleanup(
-    State(state): State<RestState>,
-    deadline: Deadline,
-) -> ApiResult<CleanupResponse> {
-    respond(
-        state.service.cluster.cleanup(deadline.into()).await,
-        CleanupResponse::convert,
-    )
+impl Handler for op::CleanupDatabase {
+    async fn handle(call: Call) -> ApiResult<CleanupResponse> {
+        let context = call.deadline().into();
+        let result = call.service().cluster.cleanup(context).await;
+        respond(result, CleanupResponse::convert)
+    }
 }

@@ -1,9 +1,7 @@
 //! Routes that do the work of several others, so that a small transfer needs few round trips.
 
-use axum::extract::State;
-use axum::http::StatusCode;
-use utoipa_axum::{router::OpenApiRouter, routes};
 use zephyrfs_core::row::route::is_encrypted;
+use zephyrfs_operations as op;
 use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, UPLOAD_RATE, ZONE};
 use zephyrfs_proto::coordinator::{
     BeginUploadsResponse, ChunkOnNode, GetFileInfoResponse, IssueTicketsRequest, IssueTicketsResponse,
@@ -20,8 +18,8 @@ use super::uploads::limits_of_rest;
 use crate::convert::Convert;
 use crate::response_message::RejectionMessage;
 use crate::rest::api_error::ApiError;
-use crate::rest::dto::{ErrorBody, FileId};
-use crate::rest::request::{FreshnessParams, JsonBody, PathId, ReadContext, Rights, WriteContext};
+use crate::rest::handler::Handler;
+use crate::rest::request::{Call, Rights};
 use crate::rest::response::{ApiResult, JsonResponse, respond_or_reject};
 use crate::rest::state::RestState;
 
@@ -31,80 +29,64 @@ const MAX_NODES: usize = 8;
 /// Chunks whose tickets come with a begin. A deferred one has no more.
 const MAX_FIRST_CHUNKS: usize = 4;
 
-pub(in crate::rest) fn routes() -> OpenApiRouter<RestState> {
-    OpenApiRouter::default()
-        .routes(routes!(begin_checked))
-        .routes(routes!(file_access))
-}
-
-/// Check and begin an upload
-///
-/// Gets the limits, applies the rules, begins the upload, and issues the tickets for its first chunks. Each step needs the permission of
-/// its own route. Repeating the request is safe.
-#[utoipa::path(
-    post, path = "/api/v1/uploads/checked", operation_id = "begin_checked_upload", tag = "files",
-    request_body = BeginCheckedUploadRequest,
-    responses(
-        (status = 200, description = "The limits, and the result of the begin", body = BeginCheckedUploadResponse),
-        (status = 409, description = "A rule refuses the file.", body = ErrorBody),
-        (status = 412, description = "The file has another hash.", body = ErrorBody),
-    ),
-)]
-async fn begin_checked(
-    State(state): State<RestState>,
-    WriteContext(context): WriteContext,
-    rights: Rights,
-    JsonBody(body): JsonBody<BeginCheckedUploadRequest>,
-) -> ApiResult<BeginCheckedUploadResponse> {
-    let BeginCheckedUploadRequest {
-        upload,
-        avoid_nodes,
-        checks,
-        rules,
-        current_hash,
-        without_begin,
-        may_defer,
-    } = body;
-    let files = &state.service.files;
-    let file_id = upload.file_id.clone();
-    let reading = rights.for_read("GetUploadLimits", None, &context).await?;
-    let At { index, value: limits } = files.upload_limits(file_id.clone(), reading).await?;
-    let mut response = BeginCheckedUploadResponse {
-        limits: limits_of_rest(limits, &state),
-        ..BeginCheckedUploadResponse::default()
-    };
-    if let Some(rules) = &rules {
-        let following = context.following(index);
-        response.notices = files
-            .check_write(file_id.clone(), rules, current_hash, &following)
+impl Handler for op::BeginCheckedUpload {
+    async fn handle(mut call: Call) -> ApiResult<BeginCheckedUploadResponse> {
+        let context = call.write_context()?;
+        let rights = Rights::of(&call);
+        let body = call.body(Self)?;
+        let BeginCheckedUploadRequest {
+            upload,
+            avoid_nodes,
+            checks,
+            rules,
+            current_hash,
+            without_begin,
+            may_defer,
+        } = body;
+        let files = &call.service().files;
+        let file_id = upload.file_id.clone();
+        let reading = rights
+            .for_read(op::GetUploadLimits::OPERATION, None, &context)
             .await?;
-    } else if current_hash.is_some() {
-        return Err(ApiError::invalid("current_hash: needs rules".to_owned()));
-    } else if checks.is_some() {
-        // Ignoring them could overwrite a file that the caller meant to spare.
-        return Err(ApiError::invalid(
-            "checks: are no longer supported; send rules instead, or upgrade the client".to_owned(),
-        ));
-    }
-    if without_begin {
-        return Ok(JsonResponse::ok(Some(index), response));
-    }
+        let At { index, value: limits } = files.upload_limits(file_id.clone(), reading).await?;
+        let mut response = BeginCheckedUploadResponse {
+            limits: limits_of_rest(limits, call.state()),
+            ..BeginCheckedUploadResponse::default()
+        };
+        if let Some(rules) = &rules {
+            let following = context.following(index);
+            response.notices = files
+                .check_write(file_id.clone(), rules, current_hash, &following)
+                .await?;
+        } else if current_hash.is_some() {
+            return Err(ApiError::invalid("current_hash: needs rules".to_owned()));
+        } else if checks.is_some() {
+            // Ignoring them could overwrite a file that the caller meant to spare.
+            return Err(ApiError::invalid(
+                "checks: are no longer supported; send rules instead, or upgrade the client".to_owned(),
+            ));
+        }
+        if without_begin {
+            return Ok(JsonResponse::ok(Some(index), response));
+        }
 
-    let first_chunks = Vec::from_iter(upload.chunks.iter().take(MAX_FIRST_CHUNKS).cloned());
-    let results = if may_defer {
-        files
-            .begin_or_defer(upload, avoid_nodes, index, context.clone())
-            .await?
-    } else {
-        files
-            .begin_uploads(vec![upload], avoid_nodes, context.clone())
-            .await?
-    };
-    let index = results.index();
-    let begun = BeginUploadsResponse::convert(results);
-    response.tickets = tickets_to_write(&state, &rights, &context, &begun, &file_id, &first_chunks).await;
-    response.begun = Some(begun);
-    Ok(JsonResponse::ok(index, response))
+        let first_chunks = Vec::from_iter(upload.chunks.iter().take(MAX_FIRST_CHUNKS).cloned());
+        let results = if may_defer {
+            files
+                .begin_or_defer(upload, avoid_nodes, index, context.clone())
+                .await?
+        } else {
+            files
+                .begin_uploads(vec![upload], avoid_nodes, context.clone())
+                .await?
+        };
+        let index = results.index();
+        let begun = BeginUploadsResponse::convert(results);
+        response.tickets =
+            tickets_to_write(call.state(), &rights, &context, &begun, &file_id, &first_chunks).await;
+        response.begun = Some(begun);
+        Ok(JsonResponse::ok(index, response))
+    }
 }
 
 /// Returns the tickets for those nodes of an upload's first chunks that want one, if the caller may have them.
@@ -146,7 +128,7 @@ async fn tickets_to_write(
     if places.is_empty() {
         return None;
     }
-    let context = optional(rights.for_read("IssueTickets", None, request).await)?;
+    let context = optional(rights.for_read(op::IssueTickets::OPERATION, None, request).await)?;
     let issuing = state.service.access.tickets_of_plan(file_id, &places, &context);
     let issued = optional(issuing.await.map_err(ApiError::from))?;
     Some(ChunkTickets {
@@ -155,41 +137,34 @@ async fn tickets_to_write(
     })
 }
 
-/// Get a file in order to read it
-///
-/// Also returns the nodes and the tickets for its first chunk, if the caller may have them.
-#[utoipa::path(
-    get, path = "/api/v1/files/{id}/access", operation_id = "get_file_access", tag = "files",
-    params(("id" = FileId, Path, description = "Id of the file"), FreshnessParams),
-    responses(
-        (status = 200, description = "The file with its chunks", body = FileAccess),
-        (status = 404, description = "The file is unknown.", body = FileAccess),
-    ),
-)]
-async fn file_access(
-    State(state): State<RestState>,
-    PathId(file): PathId,
-    ReadContext(context): ReadContext,
-    rights: Rights,
-) -> ApiResult<FileAccess> {
-    let At { index, value } = match state.service.files.file(file, context.clone()).await {
-        Ok(found) => found,
-        Err(error) => return respond_or_reject(StatusCode::OK, Err(error), |access| access),
-    };
-    let mut access = without_nodes(GetFileInfoResponse::convert(value));
-    let chunks = places_to_read(&access);
-    if (1..=MAX_NODES).contains(&chunks.len())
-        && let Some(listing) = optional(rights.for_read("ListNodes", Some(index), &context).await)
-        && let Some(nodes) = optional(describe_nodes(&state, &listing, &chunks).await)
-    {
-        // A gateway takes the tickets as proof that its caller may read, even if the nodes do not ask for them.
-        let mut addresses = nodes.iter().flat_map(|node| &node.addresses);
-        if context.scope.identity().is_some() || addresses.any(|address| is_encrypted(address)) {
-            access.tickets = tickets_to_read(&state, &rights, &context, chunks).await;
+impl Handler for op::GetFileAccess {
+    async fn handle(call: Call) -> ApiResult<FileAccess> {
+        let file = call.id();
+        let context = call.read_context()?;
+        let rights = Rights::of(&call);
+        let At { index, value } = match call.service().files.file(file, context.clone()).await {
+            Ok(found) => found,
+            Err(error) => return respond_or_reject(Err(error), |access| access),
+        };
+        let mut access = without_nodes(GetFileInfoResponse::convert(value));
+        let chunks = places_to_read(&access);
+        if (1..=MAX_NODES).contains(&chunks.len())
+            && let Some(listing) = optional(
+                rights
+                    .for_read(op::ListNodes::OPERATION, Some(index), &context)
+                    .await,
+            )
+            && let Some(nodes) = optional(describe_nodes(call.state(), &listing, &chunks).await)
+        {
+            // A gateway takes the tickets as proof that its caller may read, even if the nodes do not ask for them.
+            let mut addresses = nodes.iter().flat_map(|node| &node.addresses);
+            if context.scope.identity().is_some() || addresses.any(|address| is_encrypted(address)) {
+                access.tickets = tickets_to_read(call.state(), &rights, &context, chunks).await;
+            }
+            access.nodes = nodes;
         }
-        access.nodes = nodes;
+        Ok(JsonResponse::ok(Some(index), access))
     }
-    Ok(JsonResponse::ok(Some(index), access))
 }
 
 pub(super) fn without_nodes(found: GetFileInfoResponse) -> FileAccess {
@@ -273,7 +248,7 @@ async fn tickets_to_read(
     request: &RequestContext,
     chunks: Vec<ChunkOnNode>,
 ) -> Option<ChunkTickets> {
-    let context = optional(rights.for_read("IssueTickets", None, request).await)?;
+    let context = optional(rights.for_read(op::IssueTickets::OPERATION, None, request).await)?;
     optional(issue(state, context, ChunkOperation::Read, chunks).await)
 }
 

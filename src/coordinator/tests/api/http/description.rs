@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use reqwest::Method;
 use serde_json::{Value, json};
-use zephyrfs_coordinator::auth::{Operation, rpc_name};
 
 use crate::harness::Replica;
 use crate::harness::rest::send;
@@ -84,20 +83,6 @@ async fn schema_bounds_match_the_configured_limits() {
             "the schema refers to itself"
         );
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn every_route_has_a_permission() {
-    let replica = Replica::start().await;
-    let description = description(&replica).await;
-    let items = description["paths"].as_object().unwrap().values();
-    let operations = items.flat_map(|item| item.as_object().unwrap().values());
-    let names = operations.map(|operation| rpc_name(operation["operationId"].as_str().unwrap()));
-    let missing: Vec<String> = names.filter(|name| Operation::find(name).is_none()).collect();
-    assert!(
-        missing.is_empty(),
-        "{missing:?}: add them to the table of operations"
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

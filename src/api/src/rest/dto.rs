@@ -1,9 +1,6 @@
 //! The bodies in [`zephyrfs_proto::rest`], and conversions that only REST needs. The others are in [`crate::convert`].
 
-mod bounded;
-
-pub(super) use bounded::fill_in;
-pub(super) use zephyrfs_proto::rest::{bounded::*, *};
+pub(super) use zephyrfs_proto::rest::*;
 
 pub(super) use crate::convert::cluster_status;
 

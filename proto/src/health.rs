@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use utoipa::ToSchema;
+
+use crate::ToSchema;
 
 /// Result of a health check or of a whole report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ToSchema)]
@@ -36,7 +37,7 @@ pub struct Report {
 
 impl Check {
     /// Creates the result of a check that passed.
-    pub(super) fn healthy(detail: impl Into<String>) -> Self {
+    pub fn healthy(detail: impl Into<String>) -> Self {
         Self {
             status: Status::Healthy,
             detail: detail.into(),
@@ -44,7 +45,7 @@ impl Check {
     }
 
     /// Creates the result of a check that failed.
-    pub(super) fn unhealthy(detail: impl Into<String>) -> Self {
+    pub fn unhealthy(detail: impl Into<String>) -> Self {
         Self {
             status: Status::Unhealthy,
             detail: detail.into(),
@@ -54,7 +55,7 @@ impl Check {
 
 impl Report {
     /// Combines checks into a report.
-    pub(super) fn of<const N: usize>(checks: [(&'static str, Check); N]) -> Self {
+    pub fn of<const N: usize>(checks: [(&'static str, Check); N]) -> Self {
         let checks = BTreeMap::from(checks);
         let status = if checks.values().all(|check| check.status == Status::Healthy) {
             Status::Healthy
