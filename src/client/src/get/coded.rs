@@ -7,7 +7,7 @@ use zephyrfs_api_client::shards::{BoundedBody, READER_DELAY, ShardOffer, ShardPa
 use zephyrfs_api_client::{ClientError, NodeError};
 use zephyrfs_coding::{Shard, strength};
 
-use super::fetch::Failures;
+use super::failures::Failures;
 use super::layout::StoredChunk;
 use super::reader::Reader;
 use crate::transfer::node_list::{ListedNode, NodeList};
@@ -140,11 +140,7 @@ impl Reader {
                     tracing::debug!(%error, node_id = node.id, "A shard was read from another node")
                 }
                 ShardFault::Refused(error) => self.note_refusal(node, &error, failures),
-                ShardFault::Broken(error) => {
-                    failures
-                        .reasons
-                        .insert(node.id.clone(), self.blame_for_break(node, &error));
-                }
+                ShardFault::Broken(error) => self.note_break(node, &error, failures),
             }
         }
         Ok(assembly.content)
