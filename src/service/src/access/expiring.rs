@@ -1,7 +1,7 @@
 //! Certificates of replicas that expire soon. Each replica knows only its own, so they tell each other through the state.
 
 use zephyrfs_core::command::NamedChange;
-use zephyrfs_core::row::{NamedRow, NewRow};
+use zephyrfs_core::row::{CertificateWarningRow, NewRow};
 use zephyrfs_core::units::Millis;
 
 use super::Access;
@@ -10,7 +10,6 @@ use crate::base::{RequestContext, ServiceError};
 const PREFIX: &str = "expiring-";
 /// The report of a replica that is gone ends after twice this time.
 const REPEAT_AFTER: Millis = Millis::from_seconds(300);
-const MAX_REPORTS: usize = 100;
 
 impl Access {
     /// Publishes or withdraws the warning of this replica, and reads those of the others.
@@ -20,18 +19,10 @@ impl Access {
     pub async fn report_expiry(&self, replica: &str, warning: Option<String>) -> Result<(), ServiceError> {
         let (id, now) = (format!("{PREFIX}{replica}"), self.base.now());
         let own = warning.map(|warning| format!("replica {replica} ({warning})"));
-        let page = self
-            .base
-            .read(
-                "the certificates",
-                None,
-                self.base.engine.named_rows(Some(PREFIX.to_owned()), MAX_REPORTS),
-            )
-            .await?;
-        let warnings = page.items.into_iter().filter_map(|(id, row)| match row {
-            NamedRow::CertificateWarning(warning) if now < warning.expires_at => Some((id, warning)),
-            _ => None,
-        });
+        let warnings = self.base.named_rows::<CertificateWarningRow>(PREFIX).await?;
+        let warnings = warnings
+            .into_iter()
+            .filter(|(_, warning)| now < warning.expires_at);
         let (known, others): (Vec<_>, Vec<_>) = warnings.partition(|(other, _)| *other == id);
         *self.expiring.write() = others
             .into_iter()

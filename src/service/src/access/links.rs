@@ -11,7 +11,7 @@ use zephyrfs_core::command::{NamedChange, PAGE, UserStep};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::row::{
-    DropRoom, FileRow, Fingerprint, Link, LinkOperation, LinkRow, NamedRow, NewRow, Ownership, Purpose, User,
+    DropRoom, FileRow, Fingerprint, Link, LinkOperation, LinkRow, NewRow, Ownership, Purpose, User,
 };
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
 use zephyrfs_core::{ReadSet, Rejection, View};
@@ -66,14 +66,11 @@ struct StoredLink {
 }
 
 impl StoredLink {
-    fn of(id: &str, row: NamedRow, now: Timestamp) -> Option<Self> {
-        match row {
-            NamedRow::Link(row) if now < row.expires_at => Some(Self {
-                id: id.to_owned(),
-                row,
-            }),
-            _ => None,
-        }
+    fn of(id: &str, row: LinkRow, now: Timestamp) -> Option<Self> {
+        (now < row.expires_at).then(|| Self {
+            id: id.to_owned(),
+            row,
+        })
     }
 
     fn into_record(self) -> rest::LinkRecord {
@@ -247,15 +244,8 @@ impl Access {
         context: RequestContext,
     ) -> Result<At<rest::LinkRecord>, ServiceError> {
         let row_id = self.row_of_link(&id, &context)?;
-        let reads = ReadSet {
-            named: vec![row_id.clone()],
-            ..ReadSet::default()
-        };
-        let view = self
-            .base
-            .view("the link", reads, context.freshness, context.deadline);
-        let At { index, mut value } = view.await?;
-        let row = value.named.remove(&row_id);
+        let reading = self.base.named_row(row_id, context.freshness, context.deadline);
+        let At { index, value: row } = reading.await?;
         let stored = row.and_then(|row| StoredLink::of(&id, row, self.base.now()));
         let mut valid = self.still_valid(Vec::from_iter(stored), index, &context).await?;
         match valid.pop() {
@@ -343,8 +333,7 @@ impl Access {
             return Ok(false);
         };
         let row_id = start_for_user(&token.user) + id;
-        let mut view = self.view_of_named_row(row_id.clone(), None).await?;
-        let Some(NamedRow::Link(LinkRow { link, .. })) = view.named.remove(&row_id) else {
+        let Some(LinkRow { link, .. }) = self.base.named_row(row_id, local(), None).await?.value else {
             return Ok(true);
         };
         let reads = ReadSet {
@@ -359,7 +348,7 @@ impl Access {
         let index = self.catch_up(context).await?;
         let start = start_of_rows(&context.scope);
         let now = self.base.now();
-        let rows = self.base.rows_starting_with(&start).await?;
+        let rows = self.base.named_rows(&start).await?;
         let links = rows
             .into_iter()
             .filter_map(|(row_id, row)| StoredLink::of(row_id.strip_prefix(&start)?, row, now));

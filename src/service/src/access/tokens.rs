@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Fingerprint, NamedRow, NewRow, TokenDraft, TokenKind, TokenRow};
+use zephyrfs_core::row::{Fingerprint, NewRow, TokenDraft, TokenKind, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
 use zephyrfs_proto::rest::{CallerRecord, CallerUser};
@@ -20,7 +20,7 @@ use zephyrfs_tls::{Permission, TOKEN_PREFIX, secret_digest, serial_number, token
 use super::Access;
 use crate::base::{
     Credential, Fingerprinter, Identity, InvalidField, ListPage, PageQuery, RequestContext, Scope,
-    ServiceError, decode_token, encode_token, local, unexpected_response, validate,
+    ServiceError, decode_token, encode_token, local, of_kind, unexpected_response, validate,
 };
 
 /// Number of hex digits of the id and of the secret.
@@ -184,17 +184,9 @@ impl Access {
             .read("the list of tokens", context.deadline, reading)
             .await?;
         let value = ListPage {
-            items: page
-                .items
-                .into_iter()
-                .filter_map(|(id, row)| match row {
-                    NamedRow::Token(row)
-                        if !matches!(row.kind, TokenKind::TicketKey | TokenKind::OfUser(_)) =>
-                    {
-                        Some(TokenDetails { id, row })
-                    }
-                    _ => None,
-                })
+            items: of_kind::<TokenRow>(page.items)
+                .filter(|(_, row)| !matches!(row.kind, TokenKind::TicketKey | TokenKind::OfUser(_)))
+                .map(|(id, row)| TokenDetails { id, row })
                 .collect(),
             next_page_token: page.next.as_deref().map(encode_token),
         };

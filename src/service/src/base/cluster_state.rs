@@ -181,12 +181,8 @@ impl Base {
 
     /// Returns true if the state was recovered from a node, and no operator has decided about deletions since.
     pub(crate) async fn has_recovery_mark(&self) -> Result<bool, ServiceError> {
-        let reads = ReadSet {
-            named: vec![RecoveryRow::ID.to_owned()],
-            ..ReadSet::default()
-        };
-        let view = self.view("the mark of a recovery", reads, local(), None).await?;
-        Ok(!view.value.named.is_empty())
+        let mark = self.named_row::<RecoveryRow>(RecoveryRow::ID.to_owned(), local(), None);
+        Ok(mark.await?.value.is_some())
     }
 
     /// Deletes a named row, unless it is gone already.

@@ -11,6 +11,7 @@ mod ids;
 mod jobs;
 mod limits;
 mod memory_pressure;
+mod named;
 mod page;
 mod prefixes;
 mod request;
@@ -49,6 +50,7 @@ pub(crate) use engine_error::{inconsistent_state, translate, translate_cluster, 
 
 pub(crate) use fingerprint::Fingerprinter;
 pub(crate) use jobs::{Pause, SCAN_INTERVAL};
+pub(crate) use named::of_kind;
 pub(crate) use page::{decode_token, decode_token_pair, encode_token, encode_token_pair};
 
 /// Reads and writes through the engine, within deadlines and limits.

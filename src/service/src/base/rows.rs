@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use zephyrfs_core::engine::{At, Freshness, Page};
 use zephyrfs_core::id::{FileId, NodeId, Stage};
-use zephyrfs_core::row::{FileRow, NamedRow, Policies};
+use zephyrfs_core::row::{FileRow, Policies};
 use zephyrfs_core::{ReadSet, Usage, View};
 
 use super::Base;
@@ -15,28 +15,7 @@ use super::request::RequestContext;
 /// The files that are read for one batch list about this many chunks at most.
 const BATCH_CHUNKS: usize = 8_000;
 
-/// Rows of each read in a scan of a few ids. Other named rows follow them.
-const NAMED_PAGE: usize = 64;
-
 impl Base {
-    /// Returns this replica's named rows whose ids continue this start.
-    pub(crate) async fn rows_starting_with(
-        &self,
-        start: &str,
-    ) -> Result<Vec<(String, NamedRow)>, ServiceError> {
-        let mut rows = Vec::new();
-        let mut cursor = Some(start.to_owned());
-        while let Some(after) = cursor.filter(|id| id.starts_with(start)) {
-            let reading = self.engine.named_rows(Some(after), NAMED_PAGE);
-            let page = self
-                .read("the records of access and monitoring", None, reading)
-                .await?;
-            cursor = page.next;
-            rows.extend(page.items.into_iter().filter(|(id, _)| id.starts_with(start)));
-        }
-        Ok(rows)
-    }
-
     /// Reads the recorded rows of a node.
     pub(crate) async fn view_of_node(
         &self,

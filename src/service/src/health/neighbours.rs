@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use zephyrfs_core::id::{FileId, Stage};
-use zephyrfs_core::row::{Coverage, NamedRow, Policies, PolicyRow, PolicySettings};
+use zephyrfs_core::row::{Coverage, Policies, PolicyRow, PolicySettings, TokenRow};
 use zephyrfs_runtime::clock;
 use zephyrfs_runtime::prefix::{self, Prefix};
 
 use super::Health;
-use crate::base::{Job, JobError, ServiceError, local};
+use crate::base::{Job, JobError, ServiceError, local, of_kind};
 
 /// A search reads all tokens.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
@@ -35,10 +35,8 @@ impl Health {
         let now = self.base.now();
         let mut scan = self.base.scan_named_rows();
         while let Some(page) = scan.next_page().await? {
-            for (id, row) in page {
-                if let NamedRow::Token(token) = row
-                    && !token.is_expired(now)
-                {
+            for (id, token) in of_kind::<TokenRow>(page) {
+                if !token.is_expired(now) {
                     for start in prefix::unintended(&token.prefixes) {
                         let label = format!("token {id} of {} for {start}*", token.name);
                         candidates.push((label, start.clone()));

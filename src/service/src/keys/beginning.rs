@@ -6,7 +6,7 @@ use zephyrfs_core::ReadSet;
 use zephyrfs_core::View;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::health::{KeyFacts, encryption_needs_consent};
-use zephyrfs_core::row::{AnnouncementRow, NamedRow, WrappedSecret};
+use zephyrfs_core::row::{AnnouncementRow, WrappedSecret};
 
 use super::Keys;
 use crate::base::{RequestContext, ServiceError, local};
@@ -60,23 +60,20 @@ impl Keys {
     async fn obstacle_of_others(&self, deadline: Option<Instant>) -> Result<Option<String>, ServiceError> {
         let members = self.base.engine.status().members;
         let others = members.iter().filter(|member| member.name != self.replica);
-        let reads = ReadSet {
-            named: others
-                .map(|member| AnnouncementRow::id_of(&member.name))
-                .collect(),
-            ..ReadSet::default()
-        };
-        let view = self
+        let ids = others
+            .map(|member| AnnouncementRow::id_of(&member.name))
+            .collect();
+        let reading = self
             .base
-            .view("the replicas", reads, Freshness::default(), deadline)
-            .await?;
+            .find_named_rows::<AnnouncementRow>(ids, Freshness::default(), deadline);
+        let announced = reading.await?.value;
         let own = self.recovery_key_id();
-        Ok(view.value.named.values().find_map(|row| match row {
-            NamedRow::Announcement(row) if row.announcement.recovery_key != own => Some(format!(
+        let differing = announced.iter().find(|row| row.announcement.recovery_key != own);
+        Ok(differing.map(|row| {
+            format!(
                 "replica {} lacks the recovery key of {}; give all the same backup.recovery_key_file",
                 row.replica, self.replica
-            )),
-            _ => None,
+            )
         }))
     }
 

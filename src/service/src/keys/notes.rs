@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use zephyrfs_core::Command;
 use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
-use zephyrfs_core::row::{KeyNote, KeyRecord, NamedRow, NewRow, WrappedSecret};
+use zephyrfs_core::row::{KeyNote, KeyRecord, KeyRow, NewRow, WrappedSecret};
 use zephyrfs_core::units::{Millis, Timestamp};
 
 use super::Keys;
@@ -12,8 +12,6 @@ use crate::base::ServiceError;
 
 /// Start of the ids of the master secret and the notes.
 const PREFIX: &str = "keys-";
-/// They are read every second, and other rows follow them.
-const PAGE_SIZE: usize = 16;
 
 /// The master secret and the valid notes, each with the time at which it was written.
 #[derive(Default)]
@@ -31,21 +29,18 @@ impl Keys {
     /// Reads this replica's state.
     pub(super) async fn read_notes(&self) -> Result<Notes, ServiceError> {
         let mut notes = Notes::default();
-        let mut cursor = Some(PREFIX.to_owned());
-        while let Some(after) = cursor.filter(|id| id.starts_with(PREFIX)) {
-            let reading = self.base.engine.named_rows(Some(after), PAGE_SIZE);
-            let page = self.base.read("the keys", None, reading).await?;
-            cursor = page.next;
-            let now = self.base.now();
-            for (_, row) in page.items.into_iter().filter(|(_, row)| !row.is_expired(now)) {
-                let NamedRow::Keys(row) = row else { continue };
-                match *row.record {
-                    KeyRecord::Master(secret) => notes.master = Some((secret, row.written_at)),
-                    KeyRecord::Note(KeyNote::Locked(replica)) => {
-                        notes.locked.insert(replica, row.written_at);
-                    }
-                    KeyRecord::Folder(_) | KeyRecord::Note(KeyNote::Watching | KeyNote::OldCaller(_)) => {}
+        let rows = self.base.named_rows::<KeyRow>(PREFIX).await?;
+        let now = self.base.now();
+        for (_, row) in rows {
+            if row.expires_at.is_some_and(|end| end <= now) {
+                continue;
+            }
+            match *row.record {
+                KeyRecord::Master(secret) => notes.master = Some((secret, row.written_at)),
+                KeyRecord::Note(KeyNote::Locked(replica)) => {
+                    notes.locked.insert(replica, row.written_at);
                 }
+                KeyRecord::Folder(_) | KeyRecord::Note(KeyNote::Watching | KeyNote::OldCaller(_)) => {}
             }
         }
         Ok(notes)

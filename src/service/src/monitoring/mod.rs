@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::engine::At;
-use zephyrfs_core::row::{MonitoringRecord, NamedRow, NewRow};
+use zephyrfs_core::row::{MonitoringRecord, MonitoringRow, NewRow};
 use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Command, ReadSet};
 
@@ -42,8 +42,8 @@ impl Monitoring {
     /// Returns this replica's records whose row ids have a start, each with the rest of its id.
     async fn local_records(&self, start: &str) -> Result<Vec<(String, MonitoringRecord)>, ServiceError> {
         let mut records = Vec::new();
-        for (id, row) in self.base.rows_starting_with(start).await? {
-            if let (Some(rest), NamedRow::Monitoring(row)) = (id.strip_prefix(start), row) {
+        for (id, row) in self.base.named_rows::<MonitoringRow>(start).await? {
+            if let Some(rest) = id.strip_prefix(start) {
                 records.push((rest.to_owned(), *row.record));
             }
         }

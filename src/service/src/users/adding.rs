@@ -7,13 +7,13 @@ use zephyrfs_core::Rejection;
 use zephyrfs_core::command::UserStep;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::Stage;
-use zephyrfs_core::row::{NamedRow, Publicity, SEAL_PREFIX, TokenKind, User};
+use zephyrfs_core::row::{Publicity, SEAL_PREFIX, TokenKind, TokenRow, User};
 use zephyrfs_proto::coordinator::SetPolicyRequest;
 use zephyrfs_proto::rest::{AddUserRequest, CreatedCredential, CredentialKind};
 
 use super::credentials::NewCredential;
 use super::{Users, refusal};
-use crate::base::{InvalidField, RequestContext, ServiceError, validate};
+use crate::base::{InvalidField, RequestContext, ServiceError, of_kind, validate};
 
 /// Maximum length of a name or a folder in bytes. The id of a row, and so a page token, contains the name.
 const MAX_NAME: usize = 64;
@@ -155,17 +155,21 @@ impl Users {
     pub(super) async fn holders_of(&self, folder: &str) -> Result<BTreeSet<String>, ServiceError> {
         let overlaps = |start: &String| start.starts_with(folder) || folder.starts_with(start.as_str());
         let now = self.base.now();
-        let mut holders = BTreeSet::new();
+        let users = self.all().await?.into_iter().map(|row| row.user);
+        let mut holders: BTreeSet<String> = users
+            .filter(|user| user.folder == folder)
+            .map(|user| user.name)
+            .collect();
         let mut scan = self.base.scan_named_rows();
         while let Some(page) = scan.next_page().await? {
-            holders.extend(page.into_iter().filter_map(|(_, row)| match row {
-                NamedRow::User(row) if row.user.folder == folder => Some(row.user.name),
-                NamedRow::Token(token) if token.kind == TokenKind::Token && !token.is_expired(now) => {
-                    let label = format!("the token {}", token.name);
-                    token.prefixes.iter().any(overlaps).then_some(label)
+            for (_, token) in of_kind::<TokenRow>(page) {
+                if token.kind == TokenKind::Token
+                    && !token.is_expired(now)
+                    && token.prefixes.iter().any(overlaps)
+                {
+                    holders.insert(format!("the token {}", token.name));
                 }
-                _ => None,
-            }));
+            }
         }
         Ok(holders)
     }

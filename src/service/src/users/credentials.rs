@@ -3,7 +3,7 @@
 use zephyrfs_core::Rejection;
 use zephyrfs_core::command::UserStep;
 use zephyrfs_core::engine::At;
-use zephyrfs_core::row::{NamedRow, NewRow, Ownership, Purpose, TokenRow, User};
+use zephyrfs_core::row::{NewRow, Ownership, Purpose, TokenRow, User};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_proto::rest::{CreateCredentialRequest, CreatedCredential, CredentialKind, CredentialRecord};
 
@@ -207,13 +207,9 @@ impl Users {
 
     /// Reads a user's tokens from this replica's state, including those of links.
     pub(super) async fn tokens_of(&self, user: &User) -> Result<Vec<(String, TokenRow)>, ServiceError> {
-        let rows = self.base.rows_starting_with(&user.start_of_tokens()).await?;
-        let is_own = |token: &TokenRow| token.kind.ownership().is_some_and(|own| own.user.id == user.id);
-        let tokens = rows.into_iter().filter_map(|(id, row)| match row {
-            NamedRow::Token(token) if is_own(&token) => Some((id, token)),
-            _ => None,
-        });
-        Ok(tokens.collect())
+        let mut tokens = self.base.named_rows::<TokenRow>(&user.start_of_tokens()).await?;
+        tokens.retain(|(_, token)| token.kind.ownership().is_some_and(|own| own.user.id == user.id));
+        Ok(tokens)
     }
 
     pub(super) async fn credentials_of(

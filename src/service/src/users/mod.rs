@@ -6,9 +6,9 @@ mod removal;
 
 use std::sync::Arc;
 
+use zephyrfs_core::Rejection;
 use zephyrfs_core::engine::At;
-use zephyrfs_core::row::{NamedRow, Policies, User, UserRow};
-use zephyrfs_core::{ReadSet, Rejection};
+use zephyrfs_core::row::{Policies, User, UserRow};
 use zephyrfs_proto::rest::UserRecord;
 
 use crate::access::Access;
@@ -111,29 +111,14 @@ impl Users {
 
     /// Reads all users from this replica's state.
     async fn all(&self) -> Result<Vec<UserRow>, ServiceError> {
-        let rows = self.base.rows_starting_with(User::ROWS).await?;
-        let users = rows.into_iter().filter_map(|(_, row)| match row {
-            NamedRow::User(row) => Some(row),
-            _ => None,
-        });
-        Ok(users.collect())
+        let users = self.base.named_rows(User::ROWS).await?;
+        Ok(users.into_iter().map(|(_, row)| row).collect())
     }
 
     async fn find(&self, name: &str, context: &RequestContext) -> Result<At<Option<UserRow>>, ServiceError> {
-        let id = User::row_id(name);
-        let reads = ReadSet {
-            named: vec![id.clone()],
-            ..ReadSet::default()
-        };
-        let view = self
-            .base
-            .view("the user", reads, context.freshness, context.deadline);
-        let At { index, mut value } = view.await?;
-        let value = match value.named.remove(&id) {
-            Some(NamedRow::User(row)) => Some(row),
-            _ => None,
-        };
-        Ok(At { index, value })
+        self.base
+            .named_row(User::row_id(name), context.freshness, context.deadline)
+            .await
     }
 
     async fn named(&self, name: String, context: &RequestContext) -> Result<At<UserRow>, ServiceError> {
