@@ -31,7 +31,8 @@ pub use access::{
 pub use backups::dump_file;
 pub use base::{
     Caller, ChunkDescription, Credential, DEFAULT_TIMEOUT, IdSource, Identity, InvalidField, Limits,
-    ListPage, NameRefusal, NodeProcess, PageQuery, Reach, RequestContext, Scope, ServiceError, Settings,
+    ListPage, NameRefusal, NodeProcess, PageQuery, Promoted, Reach, RequestContext, Scope, ServiceError,
+    Settings,
 };
 pub use cluster::{Cluster, DatabaseStats, HousekeepingResult};
 pub use copies::{
@@ -46,8 +47,7 @@ pub use drains::{
 pub use files::{
     BegunUpload, ChangeResult, ChangedPolicy, FileChunkDetails, FileDetails, FileListQuery, FileRegistration,
     FileResults, FileSummary, Files, FolderEntry, FolderPage, ListedVersions, PolicyDetails, PolicyEffect,
-    PolicyList, Promoted, PurgedVersions, RegisteredFile, RegisteredFiles, StagedFile, UploadFilter,
-    UploadLimits,
+    PolicyList, PurgedVersions, RegisteredFile, RegisteredFiles, StagedFile, UploadFilter, UploadLimits,
 };
 pub use health::{
     ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, RepairStatus, TaskCount, Why, WhyCopy,

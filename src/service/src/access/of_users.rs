@@ -35,7 +35,7 @@ impl Access {
         context: &RequestContext,
     ) -> Result<AppliedIndex, ServiceError> {
         let user = user.clone();
-        let command = UserChange { user, step }.into_command();
+        let command = UserChange { user, step };
         Ok(self.base.propose(command, None, context.deadline).await?.index)
     }
 

@@ -12,7 +12,7 @@ use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{Fingerprint, NewRow, TokenDraft, TokenKind, TokenRow};
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
-use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_core::{ReadSet, Rejection, View};
 use zephyrfs_proto::rest::{CallerRecord, CallerUser};
 use zephyrfs_runtime::prefix;
 use zephyrfs_tls::{Permission, TOKEN_PREFIX, secret_digest, serial_number, token_id};
@@ -20,7 +20,7 @@ use zephyrfs_tls::{Permission, TOKEN_PREFIX, secret_digest, serial_number, token
 use super::Access;
 use crate::base::{
     Credential, Fingerprinter, Identity, InvalidField, ListPage, PageQuery, RequestContext, Scope,
-    ServiceError, decode_token, encode_token, local, of_kind, unexpected_response, validate,
+    ServiceError, decode_token, encode_token, local, of_kind, validate,
 };
 
 /// Number of hex digits of the id and of the secret.
@@ -331,10 +331,10 @@ impl Access {
         while let Some(page) = scan.next_page().await? {
             let now = self.base.now();
             for (token, row) in page.into_iter().filter(|(_, row)| row.is_expired(now)) {
-                let command = Command::ChangeNamedRow(ChangeNamedRow {
+                let command = ChangeNamedRow {
                     id: token.clone(),
                     change: NamedChange::Revoke,
-                });
+                };
                 match self.base.propose_internal(command).await {
                     Ok(_) => tracing::info!(id = token, name = row.label(), "Expired token removed"),
                     // An operator or another round was faster.
@@ -370,16 +370,16 @@ impl Access {
         fingerprint: Option<Fingerprint>,
         context: &RequestContext,
     ) -> Result<AppliedIndex, ServiceError> {
-        let command = Command::ChangeNamedRow(ChangeNamedRow { id, change });
+        let command = ChangeNamedRow { id, change };
         let idempotency = match fingerprint {
             Some(fingerprint) => self.base.idempotency(context, || fingerprint)?,
             None => None,
         };
-        let At { index, value } = self.base.propose(command, idempotency, context.deadline).await?;
-        let Response::TokenChanged = value else {
-            return Err(unexpected_response("change_token"));
-        };
-        Ok(index)
+        Ok(self
+            .base
+            .propose(command, idempotency, context.deadline)
+            .await?
+            .index)
     }
 
     /// Returns the holder of a token, as far as this replica knows; `None` if the token is invalid or expired.

@@ -4,19 +4,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
+use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::{ChangeNamedRow, NamedChange, UpdateCluster};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::node_backups::Schedule;
 use zephyrfs_core::repair::{CodingRules, RepairPolicy};
 use zephyrfs_core::row::{ClusterRow, DataSettings, RecoveryRow};
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_core::{Command, ReadSet};
 use zephyrfs_runtime::clock;
 
 use super::Base;
 use super::deadline::DEFAULT_TIMEOUT;
 use super::engine::{local, local_at};
-use super::engine_error::translate;
 use super::error::ServiceError;
 use super::settings::Settings;
 
@@ -145,9 +144,7 @@ impl Base {
         &self,
         update: UpdateCluster,
     ) -> Result<Option<ClusterRow>, ServiceError> {
-        let command = Command::UpdateCluster(update);
-        let result = self.execute(command, None, DEFAULT_TIMEOUT).await;
-        let At { index, .. } = result.map_err(|error| translate(error, false))?;
+        let At { index, .. } = self.propose_internal_within(update, DEFAULT_TIMEOUT).await?;
         self.read_cluster_state(local_at(index)).await
     }
 
@@ -173,7 +170,7 @@ impl Base {
         if self.configured.node_backup_interval.is_none() {
             return;
         }
-        let command = Command::UpdateCluster(UpdateCluster::WantBackup);
+        let command = UpdateCluster::WantBackup;
         if let Err(error) = self.propose(command, None, deadline).await {
             tracing::warn!(%error, "Cannot ask for early backups on the nodes; they follow at their interval");
         }
@@ -187,10 +184,10 @@ impl Base {
 
     /// Deletes a named row, unless it is gone already.
     pub(crate) async fn delete_named_row(&self, id: String) -> Result<(), ServiceError> {
-        let command = Command::ChangeNamedRow(ChangeNamedRow {
+        let command = ChangeNamedRow {
             id,
             change: NamedChange::Revoke,
-        });
+        };
         match self.propose_internal(command).await {
             Ok(_) | Err(ServiceError::Rejected { .. }) => Ok(()),
             Err(error) => Err(error),

@@ -12,6 +12,7 @@ use zephyrfs_core::row::Fingerprint;
 use zephyrfs_core::units::{AppliedIndex, Millis};
 use zephyrfs_core::{Command, Context, Envelope, Idempotency, Proposal, ReadSet, Response, View, decide};
 
+use super::commands::{TypedCommand, read_response};
 use super::deadline::{DEFAULT_TIMEOUT, has_passed, missed_before_write, run_before, time_left};
 use super::engine_error::translate;
 use super::error::ServiceError;
@@ -32,8 +33,22 @@ impl Base {
         }
     }
 
-    /// Proposes a command and waits for its response until the deadline.
-    pub(crate) async fn propose(
+    /// Proposes a command and waits for its result until the deadline.
+    pub(crate) async fn propose<C: TypedCommand>(
+        &self,
+        command: C,
+        idempotency: Option<Idempotency>,
+        deadline: Option<Instant>,
+    ) -> Result<At<C::Output>, ServiceError> {
+        let command = command.into_command();
+        let name = command.name();
+        read_response::<C>(
+            name,
+            self.admit_and_execute(command, idempotency, deadline).await?,
+        )
+    }
+
+    async fn admit_and_execute(
         &self,
         command: Command,
         idempotency: Option<Idempotency>,
@@ -53,11 +68,13 @@ impl Base {
     }
 
     /// Like [`Self::propose`] for several commands, which take effect in any order. Each has its own result.
-    pub(crate) async fn propose_all(
+    pub(crate) async fn propose_all<C: TypedCommand>(
         &self,
-        commands: Vec<(Command, Option<Idempotency>)>,
+        commands: Vec<(C, Option<Idempotency>)>,
         deadline: Instant,
-    ) -> Result<Vec<Result<At<Response>, ServiceError>>, ServiceError> {
+    ) -> Result<Vec<Result<At<C::Output>, ServiceError>>, ServiceError> {
+        let untyped = |(command, idempotency): (C, _)| (command.into_command(), idempotency);
+        let commands: Vec<_> = commands.into_iter().map(untyped).collect();
         let deadline = Some(deadline);
         if has_passed(deadline) {
             return Err(missed_before_write());
@@ -85,17 +102,19 @@ impl Base {
         };
         let count = |((name, is_keyed), result): ((&str, bool), Result<At<Response>, EngineError>)| {
             self.commands.with_label_values(&[name, outcome(&result)]).inc();
-            result.map_err(|error| translate(error, is_keyed))
+            read_response::<C>(name, result.map_err(|error| translate(error, is_keyed))?)
         };
         Ok(descriptions.into_iter().zip(results).map(count).collect())
     }
 
-    /// Returns the response that a command would get, without changing anything.
-    pub(crate) async fn rehearse(
+    /// Returns the result that a command would have, without changing anything.
+    pub(crate) async fn rehearse<C: TypedCommand>(
         &self,
-        command: Command,
+        command: C,
         context: &RequestContext,
-    ) -> Result<At<Response>, ServiceError> {
+    ) -> Result<At<C::Output>, ServiceError> {
+        let command = command.into_command();
+        let name = command.name();
         let envelope = Envelope {
             proposed_at: self.now(),
             proposal: Proposal {
@@ -113,24 +132,44 @@ impl Base {
             )
             .await?;
         match decide(&envelope, &view, &self.rules_context()) {
-            Ok(effects) => Ok(At {
-                index,
-                value: effects.response,
-            }),
+            Ok(effects) => read_response::<C>(
+                name,
+                At {
+                    index,
+                    value: effects.response,
+                },
+            ),
             Err(rejection) => Err(ServiceError::Rejected { rejection, index }),
         }
     }
 
     /// Proposes a command of a background job. It bypasses admission control, so it takes no slot from clients, and has
     /// the default timeout.
-    pub(crate) async fn propose_internal(&self, command: Command) -> Result<Response, ServiceError> {
-        let result = self.execute(command, None, DEFAULT_TIMEOUT).await;
-        Ok(result.map_err(|error| translate(error, false))?.value)
+    pub(crate) async fn propose_internal<C: TypedCommand>(
+        &self,
+        command: C,
+    ) -> Result<C::Output, ServiceError> {
+        Ok(self
+            .propose_internal_within(command, DEFAULT_TIMEOUT)
+            .await?
+            .value)
+    }
+
+    /// Like [`Self::propose_internal`], with a timeout of its own and the index of the result.
+    pub(crate) async fn propose_internal_within<C: TypedCommand>(
+        &self,
+        command: C,
+        timeout: Duration,
+    ) -> Result<At<C::Output>, ServiceError> {
+        let command = command.into_command();
+        let name = command.name();
+        let result = self.execute(command, None, timeout).await;
+        read_response::<C>(name, result.map_err(|error| translate(error, false))?)
     }
 
     /// Proposes a command to the engine and counts it by name and outcome. All single commands of requests and jobs are
     /// proposed here.
-    pub(crate) async fn execute(
+    async fn execute(
         &self,
         command: Command,
         idempotency: Option<Idempotency>,

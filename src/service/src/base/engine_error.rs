@@ -49,12 +49,6 @@ pub(crate) fn unknown_outcome(reason: &str, is_keyed: bool) -> ServiceError {
     }
 }
 
-/// Logs a response of the wrong type, which is a bug.
-pub(crate) fn unexpected_response(command: &str) -> ServiceError {
-    error!(command, "The engine returned a response of the wrong type");
-    ServiceError::Internal
-}
-
 /// Logs a missing row that other rows refer to, which is a bug.
 pub(crate) fn inconsistent_state(what: &str) -> ServiceError {
     error!(

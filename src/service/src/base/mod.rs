@@ -1,6 +1,7 @@
 //! What all components stand on: the engine and its clock, settings, limits, errors, and the context of a request.
 
 mod cluster_state;
+pub(crate) mod commands;
 mod deadline;
 mod engine;
 mod engine_error;
@@ -33,6 +34,7 @@ use engine::Admission;
 use memory_pressure::MemoryPressure;
 use searches::Searches;
 
+pub use commands::Promoted;
 pub use deadline::DEFAULT_TIMEOUT;
 pub use error::{InvalidField, NameRefusal, ServiceError};
 pub use identity::{Credential, Identity, Reach};
@@ -44,9 +46,10 @@ pub use request::{ChunkDescription, NodeProcess, PageQuery, RequestContext};
 pub use scope::{Caller, Scope};
 pub use settings::Settings;
 
+pub(crate) use commands::TypedCommand;
 pub(crate) use deadline::{has_passed, missed_before_write, time_left, wait_until, with_margin};
 pub(crate) use engine::{local, local_at};
-pub(crate) use engine_error::{inconsistent_state, translate, translate_cluster, unexpected_response};
+pub(crate) use engine_error::{inconsistent_state, translate, translate_cluster};
 
 pub(crate) use fingerprint::Fingerprinter;
 pub(crate) use jobs::{Pause, SCAN_INTERVAL};

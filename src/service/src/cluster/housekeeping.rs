@@ -7,10 +7,10 @@ use zephyrfs_core::command::{ForgetExpired, ReleaseChunks};
 use zephyrfs_core::engine::{At, EngineError};
 use zephyrfs_core::id::{FileId, RequestId};
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_core::{ReadSet, Rejection, View};
 
 use super::Cluster;
-use crate::base::{DEFAULT_TIMEOUT, ServiceError, local, translate, unexpected_response};
+use crate::base::{DEFAULT_TIMEOUT, ServiceError, TypedCommand, local, translate};
 
 /// Result of a housekeeping round.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -89,14 +89,7 @@ impl<'a> Round<'a> {
         if expired.requests.is_empty() {
             return Ok(());
         }
-        let answer = self
-            .execute(Command::ForgetExpired(expired))
-            .await
-            .map_err(unkeyed)?;
-        let Response::Forgotten { requests } = answer else {
-            return Err(unexpected_response("forget_expired"));
-        };
-        self.reclaimed.requests += requests;
+        self.reclaimed.requests += self.propose(expired).await?;
         Ok(())
     }
 
@@ -146,19 +139,14 @@ impl<'a> Round<'a> {
         let mut last_left = u64::MAX;
         loop {
             let file = Some(file.clone());
-            let result = self
-                .execute(Command::ReleaseChunks(ReleaseChunks { release, file }))
-                .await;
-            if let Err(EngineError::Rejected {
-                rejection: Rejection::ReleaseFinished,
-                ..
-            }) = result
-            {
+            let left = match self.propose(ReleaseChunks { release, file }).await {
+                Ok(released) => released.left,
                 // A concurrent round completed it.
-                return Ok(());
-            }
-            let Response::ChunksReleased { left } = result.map_err(unkeyed)? else {
-                return Err(unexpected_response("release_chunks"));
+                Err(ServiceError::Rejected {
+                    rejection: Rejection::ReleaseFinished,
+                    ..
+                }) => return Ok(()),
+                Err(error) => return Err(error),
             };
             if left == 0 {
                 self.reclaimed.releases += 1;
@@ -172,8 +160,12 @@ impl<'a> Round<'a> {
         }
     }
 
-    async fn execute(&mut self, command: Command) -> Result<Response, EngineError> {
-        let answer = self.cluster.base.execute(command, None, DEFAULT_TIMEOUT).await?;
+    async fn propose<C: TypedCommand>(&mut self, command: C) -> Result<C::Output, ServiceError> {
+        let answer = self
+            .cluster
+            .base
+            .propose_internal_within(command, DEFAULT_TIMEOUT)
+            .await?;
         self.index = self.index.max(answer.index);
         Ok(answer.value)
     }

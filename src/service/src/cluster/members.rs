@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::info;
-use zephyrfs_core::Command;
 use zephyrfs_core::command::UpdateCluster;
 use zephyrfs_core::engine::{At, ClusterChange, EngineStatus};
 
@@ -139,7 +138,7 @@ impl Cluster {
         if !force {
             self.check_retention(settings, context.deadline).await?;
         }
-        let command = Command::UpdateCluster(UpdateCluster::ChangeSettings(settings));
+        let command = UpdateCluster::ChangeSettings(settings);
         let At { index, .. } = self.base.propose(command, None, context.deadline).await?;
         self.base.read_cluster_state(local_at(index)).await?;
         let value = format!("The cluster uses {}", Settings::describe(&settings));

@@ -9,14 +9,14 @@ use zephyrfs_core::id::{ChunkId, NodeId, Stage};
 use zephyrfs_core::placement::{Purpose, explain};
 use zephyrfs_core::row::{ChunkRow, CopyState, NodeStatus};
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_core::{ReadSet, Rejection, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_tls::Role;
 
 use super::request::LocationsQuery;
 use super::validate::ValidLocationUpdate;
 use super::{Copies, validate};
-use crate::base::{Fingerprinter, RequestContext, ServiceError, local_at, unexpected_response};
+use crate::base::{Fingerprinter, RequestContext, ServiceError, local_at};
 
 /// A node from which a chunk can be fetched.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,18 +111,14 @@ impl Copies {
             None => fingerprint.finish(),
         };
         let idempotency = self.base.idempotency(&context, || fingerprint)?;
-        let command = Command::UpdateChunkLocations(UpdateChunkLocations {
+        let command = UpdateChunkLocations {
             chunk,
             nodes,
             change,
             max_copies: self.base.settings().max_nodes_per_chunk,
             hash,
-        });
-        let At { index, value } = self.base.propose(command, idempotency, context.deadline).await?;
-        let Response::ChunkLocationsUpdated = value else {
-            return Err(unexpected_response("update_chunk_locations"));
         };
-        Ok(At { index, value: () })
+        self.base.propose(command, idempotency, context.deadline).await
     }
 
     /// Returns the available nodes of a chunk. Nodes that confirmed their copy come first, assigned ones last.

@@ -5,12 +5,12 @@
 
 use std::time::{Duration, Instant};
 
+use zephyrfs_core::Usage;
 use zephyrfs_core::command::{PAGE, ReviewDisks, UpdateCluster};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{ChunkRow, ClusterRow, DiskEvidence, RecoveryRow};
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_core::{Command, Usage};
 
 use super::Copies;
 use crate::base::{InvalidField, RequestContext, ServiceError, wait_until, with_margin};
@@ -210,14 +210,14 @@ impl Copies {
             self.base.delete_named_row(RecoveryRow::ID.to_owned()).await?;
             message += "; trimming, expiry and garbage collection resume";
         }
-        let command = Command::UpdateCluster(update);
+        let command = update;
         let At { mut index, .. } = self.base.propose(command, None, context.deadline).await?;
         if decision != DeletionDecision::Keep {
             for trusted in [status.unconfirmed, status.foreign].concat().chunks(PAGE) {
-                let command = Command::ReviewDisks(ReviewDisks {
+                let command = ReviewDisks {
                     trusted: trusted.to_vec(),
                     ..ReviewDisks::default()
-                });
+                };
                 index = self.base.propose(command, None, context.deadline).await?.index;
             }
         }

@@ -7,11 +7,12 @@ use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::CopyState;
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Command, ReadSet, Rejection, Response};
+use zephyrfs_core::{ReadSet, Rejection};
 use zephyrfs_proto::coordinator as wire;
 
 use super::{Copies, validate};
-use crate::base::{RequestContext, ServiceError, local, local_at, unexpected_response};
+use crate::base::commands::RecordedInventory;
+use crate::base::{RequestContext, ServiceError, local, local_at};
 
 /// Chunks whose copy on the node does not count.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -95,14 +96,7 @@ impl Copies {
             max_copies: settings.max_nodes_per_chunk,
         };
         let (mut index, recorded) = match self.record(report, has_vouched, &context).await {
-            Ok(At {
-                index,
-                value:
-                    Response::InventoryRecorded {
-                        found, quarantined, ..
-                    },
-            }) => (index, found + quarantined),
-            Ok(_) => return Err(unexpected_response("record_inventory")),
+            Ok(At { index, value }) => (index, value.found + value.quarantined),
             // Only the sender of a repeated request still waits for the answer.
             Err(ServiceError::Rejected {
                 rejection: Rejection::OutdatedReport { .. },
@@ -111,12 +105,12 @@ impl Copies {
             Err(error) => return Err(error),
         };
         if !results.is_empty() {
-            let command = Command::RecordVerifications(RecordVerifications {
+            let command = RecordVerifications {
                 node: node.clone(),
                 results,
                 wanted: settings.replication_factor,
                 time: settings.task_time(),
-            });
+            };
             index = self.base.propose(command, None, context.deadline).await?.index;
         }
         if recorded == held.len() as u64 {
@@ -159,20 +153,15 @@ impl Copies {
         report: RecordInventory,
         has_vouched: bool,
         context: &RequestContext,
-    ) -> Result<At<Response>, ServiceError> {
+    ) -> Result<At<RecordedInventory>, ServiceError> {
         // Other reports are mostly news, which this replica can tell without a round trip.
         let may_repeat = report.removed.is_empty()
             && (has_vouched || self.repeated_at(&report, local(), context).await?.is_some());
         if may_repeat && let Some(index) = self.repeated_at(&report, Freshness::default(), context).await? {
-            let value = Response::InventoryRecorded {
-                found: 0,
-                missing: 0,
-                quarantined: 0,
-            };
+            let value = RecordedInventory::default();
             return Ok(At { index, value });
         }
-        let command = Command::RecordInventory(report);
-        self.base.propose(command, None, context.deadline).await
+        self.base.propose(report, None, context.deadline).await
     }
 
     /// Returns the index of a state that a report would not change. Only the rules can refuse one of a wrong process.

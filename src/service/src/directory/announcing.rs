@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use zephyrfs_core::Command;
 use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::directory::{Directory, host_of};
 use zephyrfs_core::engine::EngineStatus;
@@ -178,10 +177,10 @@ impl DirectoryKeeper {
         if stored == Some(&announcement) {
             return Ok(());
         }
-        let command = Command::ChangeNamedRow(ChangeNamedRow {
+        let command = ChangeNamedRow {
             id: AnnouncementRow::id_of(&name),
             change: NamedChange::Create(NewRow::announcement(name, announcement)),
-        });
+        };
         self.base.propose_internal(command).await.map(drop)
     }
 

@@ -1,11 +1,11 @@
 //! Checks and records what a node has learned.
 
+use zephyrfs_core::Rejection;
 use zephyrfs_core::command::RecordKnowledge;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::Knowledge;
 use zephyrfs_core::row::capability::JOINED;
-use zephyrfs_core::{Command, Rejection};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::following::MAX_REPORTED;
 use zephyrfs_tls::from_pem;
@@ -74,7 +74,7 @@ impl DirectoryKeeper {
         };
         let return_backups = self.backups.wants_back(node.as_str());
         if row.knowledge.as_deref() != Some(&knowledge) {
-            let command = Command::RecordKnowledge(RecordKnowledge { node, knowledge });
+            let command = RecordKnowledge { node, knowledge };
             self.base.propose(command, None, context.deadline).await?;
         }
         Ok(wire::ReportKnowledgeResponse {

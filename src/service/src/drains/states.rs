@@ -3,6 +3,7 @@
 use std::fmt;
 
 use tracing::info;
+use zephyrfs_core::NodeMap;
 use zephyrfs_core::command::{NodeStateChange, SetNodeState};
 use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::engine::{At, Freshness};
@@ -10,10 +11,9 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::placement::Candidate;
 use zephyrfs_core::row::capability::CHUNKS_HTTP;
 use zephyrfs_core::row::{AfterDrain, NodeStatus, Usage};
-use zephyrfs_core::{Command, NodeMap, Response};
 
 use super::{Drains, validate};
-use crate::base::{Fingerprinter, RequestContext, ServiceError, local_at, unexpected_response, with_margin};
+use crate::base::{Fingerprinter, RequestContext, ServiceError, local_at, with_margin};
 
 /// Change of a node's desired state.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -147,15 +147,12 @@ impl Drains {
                 .await?;
             view.value.nodes.values().any(|row| row.drain().is_some())
         };
-        let command = Command::SetNodeState(SetNodeState {
+        let command = SetNodeState {
             node: node.clone(),
             change,
             missing,
-        });
-        let At { index, value } = self.base.propose(command, idempotency, context.deadline).await?;
-        let Response::NodeStateSet { status } = value else {
-            return Err(unexpected_response("set_node_state"));
         };
+        let At { index, value: status } = self.base.propose(command, idempotency, context.deadline).await?;
         info!(node_id = %node, ?change, %status, "Node state set");
         if ends_drain {
             warnings.push(

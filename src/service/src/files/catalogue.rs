@@ -5,15 +5,16 @@ use zephyrfs_core::engine::{At, Page};
 use zephyrfs_core::id::{ChunkId, ContentHash, FileId, NodeId, Stage};
 use zephyrfs_core::row::{Fate, FileChunk, FileKind, FileRow};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Timestamp};
-use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_core::{ReadSet, Rejection, View};
 use zephyrfs_runtime::prefix::END;
 
 use super::Files;
+use super::commands::Deletion;
 use super::prepared::{Audit, Prepared};
 use super::request::FileListQuery;
 use crate::base::{
     Fingerprinter, ListPage, RequestContext, ServiceError, decode_token, encode_token, inconsistent_state,
-    local_at, unexpected_response, validate,
+    local_at, validate,
 };
 
 /// A file with its chunks.
@@ -140,10 +141,7 @@ impl Files {
             .prepare_deletion(file_id, expected_hash, folder, &context)
             .await?;
         let _turn = self.turns.take(0, &context).await?;
-        let At { index, value } = self.carry_out(change, &context).await?;
-        let Response::FileDeleted = value else {
-            return Err(unexpected_response("delete_file"));
-        };
+        let At { index, .. } = self.carry_out(change, &context).await?;
         Ok(At { index, value: () })
     }
 
@@ -153,7 +151,7 @@ impl Files {
         expected_hash: Option<String>,
         folder: Option<String>,
         context: &RequestContext,
-    ) -> Result<Prepared, ServiceError> {
+    ) -> Result<Prepared<Deletion>, ServiceError> {
         let file: FileId = validate::id(&self.base.limits.for_files(), "file_id", file_id)?;
         let levels = folder.map(|folder| levels_up_to(&folder, &file)).transpose()?;
         context.scope.check_file(&file)?;
@@ -167,9 +165,9 @@ impl Files {
             None => match levels {
                 Some(levels) => (
                     fingerprint,
-                    Command::DeleteWithFolder(DeleteWithFolder { deletion, levels }),
+                    Deletion::WithFolder(DeleteWithFolder { deletion, levels }),
                 ),
-                None => (fingerprint, Command::DeleteFile(deletion)),
+                None => (fingerprint, Deletion::Plain(deletion)),
             },
             Some(hash) => {
                 let hash = ContentHash::from(validate::plain_text(
@@ -179,7 +177,7 @@ impl Files {
                 )?);
                 (
                     fingerprint.text(hash.as_str()),
-                    Command::DeleteFileIf(DeleteFileIf { deletion, hash }),
+                    Deletion::IfUnchanged(DeleteFileIf { deletion, hash }),
                 )
             }
         };

@@ -10,12 +10,13 @@ use zephyrfs_core::command::{DeleteFile, DeleteFileIf, MarkDeleted};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::row::{VersionId, Versioning};
-use zephyrfs_core::{Command, ReadSet, Response, View};
+use zephyrfs_core::{ReadSet, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::{ChangeFilesRequest, FileAction, FileChange};
 use zephyrfs_runtime::clock;
 use zephyrfs_tls::Permission;
 
+use super::commands::{Change, Changed, Deletion};
 use super::lookups::with_current;
 use super::names::NameRules;
 use super::prepared::Prepared;
@@ -24,7 +25,6 @@ use super::{Files, validate};
 use crate::base::validate::invalid;
 use crate::base::{
     DEFAULT_TIMEOUT, NameRefusal, RequestContext, ServiceError, local, local_at, missed_before_write,
-    unexpected_response,
 };
 
 /// The result of one change.
@@ -82,7 +82,7 @@ impl Batch {
     fn record(
         &mut self,
         (position, change): &Numbered,
-        response: Result<At<Response>, ServiceError>,
+        response: Result<At<Changed>, ServiceError>,
         known: &View,
     ) -> Result<(), ServiceError> {
         if let Err(error) = &response
@@ -102,8 +102,11 @@ impl Batch {
         let result = ChangeResult {
             quota: quota(&change.file_id),
             source_quota: quota(&change.source_id).filter(|_| is_move),
-            version: response.as_ref().ok().and_then(|done| version_of(&done.value)),
-            outcome: response.and_then(outcome_of),
+            version: response.as_ref().ok().and_then(|done| done.value.version()),
+            outcome: response.map(|At { index, value }| At {
+                index,
+                value: value.name(),
+            }),
         };
         self.results.push((*position, result));
         Ok(())
@@ -120,36 +123,19 @@ const fn is_passing(error: &ServiceError) -> bool {
     )
 }
 
-fn outcome_of(At { index, value }: At<Response>) -> Result<At<&'static str>, ServiceError> {
-    let value = match value {
-        Response::FileDeleted | Response::FileMarked { .. } => "deleted",
-        Response::FilePromoted { outcome, .. } => outcome.as_str(),
-        _ => return Err(unexpected_response("change_files")),
-    };
-    Ok(At { index, value })
-}
-
-const fn version_of(response: &Response) -> Option<VersionId> {
-    match response {
-        Response::FileMarked { version } => Some(*version),
-        Response::FilePromoted { version, .. } => *version,
-        _ => None,
-    }
-}
-
 /// Lets a deletion name its marker, and mark a file that does not exist.
-fn with_marker(command: Command, known: &View) -> Command {
+fn with_marker(command: Deletion, known: &View) -> Deletion {
     let is_versioned = |deletion: &DeleteFile| {
         known.policies.version_settings(deletion.file.as_str()).state() != Versioning::Off
     };
     let (deletion, hash) = match command {
-        Command::DeleteFile(deletion) if is_versioned(&deletion) => (deletion, None),
-        Command::DeleteFileIf(DeleteFileIf { deletion, hash }) if is_versioned(&deletion) => {
+        Deletion::Plain(deletion) if is_versioned(&deletion) => (deletion, None),
+        Deletion::IfUnchanged(DeleteFileIf { deletion, hash }) if is_versioned(&deletion) => {
             (deletion, Some(hash))
         }
         other => return other,
     };
-    Command::MarkDeleted(MarkDeleted {
+    Deletion::Marked(MarkDeleted {
         was_missing: !known.files.contains_key(&deletion.file),
         deletion,
         hash,
@@ -286,9 +272,9 @@ impl Files {
 
     async fn rehearse_change(
         &self,
-        command: Command,
+        command: Change,
         context: &RequestContext,
-    ) -> Result<At<Response>, ServiceError> {
+    ) -> Result<At<Changed>, ServiceError> {
         // The embedded engine answers without waiting, so a thousand files would keep the thread from other requests.
         tokio::task::yield_now().await;
         self.base.rehearse(command, context).await
@@ -378,7 +364,7 @@ impl Files {
         change: FileChange,
         known: &View,
         context: &RequestContext,
-    ) -> Result<Prepared, ServiceError> {
+    ) -> Result<Prepared<Change>, ServiceError> {
         check_fields(&change)?;
         let FileChange {
             action,
@@ -397,7 +383,7 @@ impl Files {
                 if always_mark {
                     prepared.command = with_marker(prepared.command, known);
                 }
-                Ok(prepared)
+                Ok(prepared.map(Change::Deletion))
             }
             FileAction::Restore => {
                 require_deleter("delete or restore", &file_id, context)?;
@@ -406,7 +392,8 @@ impl Files {
                     version,
                     replaces,
                 };
-                self.prepare_restore(request, Some(known), context).await
+                let prepared = self.prepare_restore(request, Some(known), context).await?;
+                Ok(prepared.map(Change::Promotion))
             }
             FileAction::Copy | FileAction::Move => {
                 let source = wire::FileSource {
@@ -423,8 +410,10 @@ impl Files {
                     renames_folder: folder,
                     ..wire::ComposeFileRequest::default()
                 };
-                self.prepare_composition(request, None, Some(known), context)
-                    .await
+                let prepared = self
+                    .prepare_composition(request, None, Some(known), context)
+                    .await?;
+                Ok(prepared.map(Change::Promotion))
             }
         }
     }

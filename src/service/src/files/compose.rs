@@ -5,28 +5,20 @@ use std::borrow::Cow;
 use zephyrfs_core::command::{ComposeFile, FolderRename, NewVersion, Source};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ContentHash, FileId, Stage};
-use zephyrfs_core::row::{Fingerprint, Metadata, VersionId, is_encrypted};
+use zephyrfs_core::row::{Fingerprint, Metadata, is_encrypted};
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_core::{Command, FileOutcome, ReadSet, Response, View, protection};
+use zephyrfs_core::{ReadSet, View, protection};
 use zephyrfs_proto::coordinator as wire;
 
+use super::commands::Promotion;
 use super::prepared::{Audit, Prepared};
 use super::{Files, validate};
 use crate::base::validate::{at_most, byte_size, id, invalid, optional_id, plain_text};
-use crate::base::{Fingerprinter, RequestContext, ServiceError, unexpected_response};
+use crate::base::{Fingerprinter, Promoted, RequestContext, ServiceError};
 
 const MAX_PART_NAME: usize = 100;
 /// Sources whose rows are read at the same time. Each can be large.
 const SOURCES_AT_ONCE: usize = 4;
-
-/// The result of a commit, a composition or a restore.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Promoted {
-    /// Difference from the previous file.
-    pub outcome: FileOutcome,
-    /// Id of the version, if the folder has versioning.
-    pub version: Option<VersionId>,
-}
 
 impl Files {
     /// Makes a file, or a part of one, of stored content.
@@ -56,9 +48,9 @@ impl Files {
         let change = self.prepare_composition(request, origin, None, &context).await?;
         let _turn = self.turns.take(0, &context).await?;
         if is_dry_run {
-            return outcome_of(self.base.rehearse(change.command, &context).await?);
+            return self.base.rehearse(change.command, &context).await;
         }
-        outcome_of(self.carry_out(change, &context).await?)
+        self.carry_out(change, &context).await
     }
 
     /// Checks a composition. A batch has read its files and their policies already, and passes them as `known`.
@@ -68,7 +60,7 @@ impl Files {
         origin: Option<wire::FileSource>,
         known: Option<&View>,
         context: &RequestContext,
-    ) -> Result<Prepared, ServiceError> {
+    ) -> Result<Prepared<Promotion>, ServiceError> {
         self.base.refresh_cluster_state().await?;
         let receipts: Vec<_> = request
             .sources
@@ -135,7 +127,7 @@ impl Files {
             is_restore,
         };
         Ok(Prepared {
-            command: Command::ComposeFile(command),
+            command: Promotion::Long(command),
             idempotency,
             audit,
         })
@@ -348,16 +340,6 @@ fn rename_of(old: &str, command: &ComposeFile) -> Option<FolderRename> {
         old: old.into(),
         new: new.into(),
     })
-}
-
-pub(super) fn outcome_of(At { index, value }: At<Response>) -> Result<At<Promoted>, ServiceError> {
-    match value {
-        Response::FilePromoted { outcome, version } => Ok(At {
-            index,
-            value: Promoted { outcome, version },
-        }),
-        _ => Err(unexpected_response("compose_file")),
-    }
 }
 
 pub(super) fn with_metadata(digest: Fingerprinter, metadata: Option<&Metadata>) -> Fingerprinter {

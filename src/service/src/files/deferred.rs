@@ -8,10 +8,11 @@ use zephyrfs_core::command::{Author, BeginUpload, ChunkPlan, PromoteFile, Regist
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_core::{Command, NodeMap, ReadSet, Response, UploadTargets};
+use zephyrfs_core::{NodeMap, ReadSet, UploadTargets};
 use zephyrfs_proto::{capability, coordinator as wire};
 use zephyrfs_tls::Voucher;
 
+use super::registration::PlacingCommand;
 use super::uploads::CheckedUpload;
 use super::{Files, validate};
 use crate::base::validate::{at_most, invalid};
@@ -30,19 +31,17 @@ impl Files {
             && !matches!(upload.author, Author::Node(..))
     }
 
-    /// Returns the response that a begin would get; `None` if it has to be proposed.
-    pub(super) async fn plan_only(
+    /// Returns the result that a begin would have; `None` if it has to be proposed.
+    pub(super) async fn plan_only<C: PlacingCommand>(
         &self,
-        begin: Command,
+        begin: C,
         needed_copies: u32,
         node_map: &NodeMap,
         context: &RequestContext,
-    ) -> Option<At<Response>> {
+    ) -> Option<At<C::Output>> {
         // The proposal meets the same error, and its caller knows what to do about each.
         let planned = self.base.rehearse(begin, context).await.ok()?;
-        let Response::UploadBegun { chunks } = &planned.value else {
-            return None;
-        };
+        let chunks = C::upload_targets(&planned.value)?;
         let is_settled = |chunk: &UploadTargets| {
             !chunk.is_waiting && chunk.stored.len() + chunk.assigned.len() >= needed_copies as usize
         };

@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zephyrfs_core::View;
 use zephyrfs_core::command::{ApplyPolicies, DiscardFiles, Lifetimes};
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Policies, PolicyRow, PolicySettings, Reprieve, VersionSettings, Versioning};
 use zephyrfs_core::units::{Millis, Timestamp};
-use zephyrfs_core::{Command, Response, View};
 
 use super::Files;
 use super::stages::{adopt_retention, batches};
-use crate::base::{ServiceError, local, unexpected_response};
+use crate::base::{ServiceError, local};
 
 /// Shortest pause between searches for versions that were kept only because they might have been uploaded.
 const MIN_REGISTERED_SPAN: Millis = Millis::from_seconds(10);
@@ -78,10 +78,10 @@ impl Files {
         };
         if rules.policies.0.iter().any(has_leftovers) {
             self.base
-                .propose_internal(Command::ApplyPolicies(ApplyPolicies {
+                .propose_internal(ApplyPolicies {
                     files: Vec::new(),
                     finished: None,
-                }))
+                })
                 .await?;
         }
         let policies: Vec<_> = rules
@@ -183,13 +183,11 @@ impl Files {
             });
             search.kept += (found - page.len()) as u64;
             for files in batches(page) {
-                let command = Command::DiscardFiles(DiscardFiles {
+                let command = DiscardFiles {
                     files,
                     lifetimes: Some(lifetimes),
-                });
-                let Response::FilesDiscarded { files } = self.base.propose_internal(command).await? else {
-                    return Err(unexpected_response("discard_files"));
                 };
+                let files = self.base.propose_internal(command).await?;
                 tracing::info!(files, stage = ?area.stage, "Expired files discarded");
                 search.discarded += files;
             }

@@ -1,6 +1,5 @@
 //! Lets operators encrypt stored files and versions in place. A client reads and encrypts the content.
 
-use zephyrfs_core::Command;
 use zephyrfs_core::command::EncryptInPlace;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{FileId, Stage};
@@ -107,9 +106,7 @@ impl Files {
             .scope
             .describe(format_args!("{}", command.target.describe()));
         let _turn = self.turns.take(0, &context).await?;
-        let proposing = self
-            .base
-            .propose(Command::EncryptInPlace(command), idempotency, context.deadline);
+        let proposing = self.base.propose(command, idempotency, context.deadline);
         let index = proposing.await?.index;
         Ok(At { index, value: () })
     }

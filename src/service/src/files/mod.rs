@@ -3,6 +3,7 @@
 mod batch;
 mod catalogue;
 mod changes;
+mod commands;
 mod compose;
 mod deferred;
 mod earlier_names;
@@ -45,7 +46,6 @@ use batch::FileSlots;
 pub use batch::{FileResults, RegisteredFiles};
 pub use catalogue::{FileChunkDetails, FileDetails, FileSummary};
 pub use changes::ChangeResult;
-pub use compose::Promoted;
 pub use folders::{FolderEntry, FolderPage};
 pub use jobs::{PolicyChanges, Retention};
 pub use policies::{ChangedPolicy, PolicyDetails, PolicyEffect, PolicyList};

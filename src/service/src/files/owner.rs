@@ -3,11 +3,11 @@
 use std::time::Instant;
 
 use tracing::warn;
+use zephyrfs_core::Placement;
 use zephyrfs_core::command::{AssignReplicas, CopyPlan, PAGE};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::TaskReason;
-use zephyrfs_core::{Command, Placement, Response};
 
 use super::Files;
 use super::registration::RegisteredFile;
@@ -38,20 +38,16 @@ impl Files {
                 replaces: None,
                 data_shards: None,
             };
-            let command = Command::AssignReplicas(AssignReplicas {
+            let command = AssignReplicas {
                 copies: page.iter().map(copy).collect(),
                 wanted: wanted.saturating_add(1),
                 time: self.base.settings().task_time(),
-            });
+            };
             match self.base.propose(command, None, deadline).await {
                 Ok(At { index, value }) => {
                     registered.index = registered.index.max(index);
                     // Otherwise it is unknown which of the chunks the node can take.
-                    if value
-                        != (Response::TasksStarted {
-                            started: page.len() as u64,
-                        })
-                    {
+                    if value != page.len() as u64 {
                         continue;
                     }
                 }

@@ -5,15 +5,26 @@ use futures::stream::FuturesOrdered;
 use tokio::sync::oneshot;
 use zephyrfs_core::engine::At;
 use zephyrfs_core::id::FileId;
-use zephyrfs_core::{Command, FileOutcome, Idempotency, Response};
+use zephyrfs_core::{FileOutcome, Idempotency};
 
 use super::Files;
-use crate::base::{RequestContext, Scope, ServiceError};
+use super::commands::{Change, Changed};
+use crate::base::{Promoted, RequestContext, Scope, ServiceError, TypedCommand};
 
-pub(super) struct Prepared {
-    pub(super) command: Command,
+pub(super) struct Prepared<C> {
+    pub(super) command: C,
     pub(super) idempotency: Option<Idempotency>,
     pub(super) audit: Audit,
+}
+
+impl<C> Prepared<C> {
+    pub(super) fn map<D>(self, convert: impl FnOnce(C) -> D) -> Prepared<D> {
+        Prepared {
+            command: convert(self.command),
+            idempotency: self.idempotency,
+            audit: self.audit,
+        }
+    }
 }
 
 /// What the audit log needs to know about a change.
@@ -25,18 +36,18 @@ pub(super) struct Audit {
 }
 
 impl Audit {
-    async fn record(
+    async fn record<T: Copy + Into<Changed>>(
         self,
         scope: &Scope,
-        change: impl Future<Output = Result<At<Response>, ServiceError>>,
-    ) -> Result<At<Response>, ServiceError> {
-        let result_of = |done: &At<Response>| match done.value {
-            Response::FileDeleted | Response::FileMarked { .. } => Some("deleted"),
-            Response::FilePromoted {
+        change: impl Future<Output = Result<At<T>, ServiceError>>,
+    ) -> Result<At<T>, ServiceError> {
+        let result_of = |done: &At<T>| match done.value.into() {
+            Changed::Deleted(_) => Some("deleted"),
+            Changed::Promoted(Promoted {
                 outcome: FileOutcome::Replaced,
                 ..
-            } if self.file.is_current() => Some("replaced"),
-            _ => self.is_restore.then_some("restored"),
+            }) if self.file.is_current() => Some("replaced"),
+            Changed::Promoted(_) => self.is_restore.then_some("restored"),
         };
         let changing = scope.audit(&self.file, change, result_of);
         scope.audit_all(&self.moved, changing, |_| Some("moved")).await
@@ -44,11 +55,11 @@ impl Audit {
 }
 
 impl Files {
-    pub(super) async fn carry_out(
+    pub(super) async fn carry_out<C: TypedCommand<Output: Copy + Into<Changed>>>(
         &self,
-        change: Prepared,
+        change: Prepared<C>,
         context: &RequestContext,
-    ) -> Result<At<Response>, ServiceError> {
+    ) -> Result<At<C::Output>, ServiceError> {
         let proposing = self
             .base
             .propose(change.command, change.idempotency, context.deadline);
@@ -58,10 +69,10 @@ impl Files {
     /// Carries out changes in any order, and returns their results in the given one.
     pub(super) async fn carry_out_all(
         &self,
-        changes: Vec<Prepared>,
+        changes: Vec<Prepared<Change>>,
         scope: &Scope,
         deadline: std::time::Instant,
-    ) -> Vec<Result<At<Response>, ServiceError>> {
+    ) -> Vec<Result<At<Changed>, ServiceError>> {
         let mut commands = Vec::new();
         let mut replies = Vec::new();
         // The audits wait beside the proposals, so that they also record a request that is cancelled.

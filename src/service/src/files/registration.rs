@@ -8,21 +8,21 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use tracing::debug;
-use zephyrfs_core::command::{Author, ChunkPlan, PromoteFile, RegisterFile};
+use zephyrfs_core::command::{Author, BeginUpload, ChunkPlan, PromoteFile, RegisterFile};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{ChunkId, NodeId, is_hash};
 use zephyrfs_core::placement::{PlanNodes, Purpose, lacks_room};
 use zephyrfs_core::row::{FileRow, Fingerprint, cluster_key_of};
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_core::{Command, Idempotency, NodeMap, Placement, ReadSet, Rejection, Response};
+use zephyrfs_core::{Idempotency, NodeMap, Placement, ReadSet, Rejection, UploadTargets};
 use zephyrfs_tls::Permission;
 
 use super::request::FileRegistration;
 use super::validate::ValidFile;
 use super::{Files, validate};
+use crate::base::commands::PlacedFile;
 use crate::base::{
-    Fingerprinter, InvalidField, RequestContext, Scope, ServiceError, inconsistent_state, local,
-    unexpected_response,
+    Fingerprinter, InvalidField, RequestContext, Scope, ServiceError, TypedCommand, inconsistent_state, local,
 };
 use crate::placement::ReservedPlan;
 
@@ -55,6 +55,24 @@ pub(crate) struct Placing<'a> {
     pub(crate) scope: &'a Scope,
     /// Set if the command may be [only planned](Files::plan_only), with the freshness for that.
     pub(crate) deferral: Option<&'a RequestContext>,
+}
+
+/// A command that contains the selected nodes.
+pub(super) trait PlacingCommand: TypedCommand {
+    /// Returns the nodes for each chunk of an upload; `None` for a registration.
+    fn upload_targets(output: &Self::Output) -> Option<&[UploadTargets]>;
+}
+
+impl PlacingCommand for RegisterFile {
+    fn upload_targets(_: &PlacedFile) -> Option<&[UploadTargets]> {
+        None
+    }
+}
+
+impl PlacingCommand for BeginUpload {
+    fn upload_targets(chunks: &Vec<UploadTargets>) -> Option<&[UploadTargets]> {
+        Some(chunks)
+    }
 }
 
 /// What the selection of nodes was based on.
@@ -176,26 +194,20 @@ impl Files {
             scope: &context.scope,
             deferral: None,
         };
-        let registering = self.place_file(placing, Command::RegisterFile, idempotency, context.deadline);
-        let result_of = |(registered, _): &(At<Response>, _)| {
-            matches!(
-                registered.value,
-                Response::FileRegistered {
-                    is_replaced: true,
-                    ..
-                }
-            )
-            .then_some("replaced")
-        };
+        let registering = self.place_file(
+            placing,
+            |registration| registration,
+            idempotency,
+            context.deadline,
+        );
+        let result_of =
+            |(registered, _): &(At<PlacedFile>, _)| registered.value.is_replaced.then_some("replaced");
         let (At { index, value }, placed) = context.scope.audit(&file.id, registering, result_of).await?;
-        let Response::FileRegistered {
+        let PlacedFile {
             mut placements,
             wanted,
             ..
-        } = value
-        else {
-            return Err(unexpected_response("register_file"));
-        };
+        } = value;
         if !file.repeats.is_empty() {
             placements = file
                 .places()
@@ -218,13 +230,13 @@ impl Files {
     }
 
     /// Selects nodes for a file, and proposes the `command` that contains them.
-    pub(super) async fn place_file(
+    pub(super) async fn place_file<C: PlacingCommand>(
         &self,
         placing: Placing<'_>,
-        command: impl Fn(RegisterFile) -> Command,
+        command: impl Fn(RegisterFile) -> C,
         idempotency: Option<Idempotency>,
         deadline: Option<Instant>,
-    ) -> Result<(At<Response>, Placed), ServiceError> {
+    ) -> Result<(At<C::Output>, Placed), ServiceError> {
         let file = placing.file;
         let mut known = self.known_chunks(file, local(), deadline).await?;
         let mut node_map = self.placement.cached_node_map(deadline).await?;
@@ -267,10 +279,8 @@ impl Files {
             // If the outcome is unknown, the space may be in use.
             if !matches!(result, Ok(_) | Err(ServiceError::UnknownOutcome { .. })) {
                 self.placement.release_reservations(party, &reserved);
-            } else if let Ok(At {
-                index,
-                value: Response::UploadBegun { .. },
-            }) = result
+            } else if let Ok(At { index, .. }) = result
+                && placing.upload_copies.is_some()
                 && let Some(new) = file.chunks.iter().find(|chunk| !known.chunks.contains(&chunk.id))
             {
                 let began = At {
@@ -291,7 +301,7 @@ impl Files {
                 }
                 _ => false,
             };
-            let may_improve = should_retry(&result, placing.needed_copies(&known), attempts > 1);
+            let may_improve = should_retry::<C>(&result, placing.needed_copies(&known), attempts > 1);
             if !is_freed && (attempts == MAX_ATTEMPTS || !may_improve) {
                 let placed = Placed {
                     node_map,
@@ -451,12 +461,12 @@ impl Files {
     }
 
     /// Expresses a rejection in terms of the client's request.
-    async fn translate_rejection(
+    async fn translate_rejection<T>(
         &self,
         file: &ValidFile,
-        result: Result<At<Response>, ServiceError>,
+        result: Result<At<T>, ServiceError>,
         deadline: Option<Instant>,
-    ) -> Result<At<Response>, ServiceError> {
+    ) -> Result<At<T>, ServiceError> {
         let Err(ServiceError::Rejected { rejection, index }) = result else {
             return result;
         };
@@ -526,8 +536,14 @@ fn check_hashes(file: &ValidFile, scope: &Scope) -> Result<(), ServiceError> {
 }
 
 /// Returns true if selecting nodes again may succeed. `is_fresh` says that the nodes were read for this attempt.
-fn should_retry(result: &Result<At<Response>, ServiceError>, needed: u32, is_fresh: bool) -> bool {
-    if let Ok(Response::UploadBegun { chunks }) = result.as_ref().map(|begun| &begun.value) {
+fn should_retry<C: PlacingCommand>(
+    result: &Result<At<C::Output>, ServiceError>,
+    needed: u32,
+    is_fresh: bool,
+) -> bool {
+    if let Ok(begun) = result
+        && let Some(chunks) = C::upload_targets(&begun.value)
+    {
         // A selected node may have failed since. The client would conclude that there is no other.
         return !is_fresh
             && chunks.iter().any(|chunk| {

@@ -11,18 +11,19 @@ use zephyrfs_core::id::{ChunkId, FileId, Stage};
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Fate, FileKind, FileRow};
 use zephyrfs_core::units::{Millis, Timestamp};
-use zephyrfs_core::{Command, ReadSet, View};
+use zephyrfs_core::{ReadSet, View};
 use zephyrfs_proto::coordinator as wire;
 
 use super::Files;
 use super::catalogue::FileSummary;
-use super::compose::{Promoted, outcome_of, with_lock};
+use super::commands::Promotion;
+use super::compose::with_lock;
 use super::prepared::{Audit, Prepared};
 use super::renamed::ListedRow;
 use super::request::{FileListQuery, UploadFilter};
 use crate::base::{
-    Fingerprinter, ListPage, RequestContext, Scope, ServiceError, decode_token_pair, encode_token_pair,
-    validate,
+    Fingerprinter, ListPage, Promoted, RequestContext, Scope, ServiceError, decode_token_pair,
+    encode_token_pair, validate,
 };
 
 /// An upload or a deleted version in a list.
@@ -231,7 +232,7 @@ impl Files {
     ) -> Result<At<Promoted>, ServiceError> {
         let change = self.prepare_restore(request, None, &context).await?;
         let _turn = self.turns.take(0, &context).await?;
-        outcome_of(self.carry_out(change, &context).await?)
+        self.carry_out(change, &context).await
     }
 
     /// `known` is as for [`Self::prepare_composition`].
@@ -240,7 +241,7 @@ impl Files {
         request: wire::RestoreFileRequest,
         known: Option<&View>,
         context: &RequestContext,
-    ) -> Result<Prepared, ServiceError> {
+    ) -> Result<Prepared<Promotion>, ServiceError> {
         let source = self.staged_id(request.file_id.clone(), Stage::Deleted, request.version.clone())?;
         if Box::pin(self.stored_version(source.clone(), known, context)).await? != source {
             // The short form of the command cannot change the name.
@@ -280,7 +281,7 @@ impl Files {
     ) -> Result<At<Promoted>, ServiceError> {
         let preparing =
             self.prepare_promotion((source, author), copies, replaces, vouchers, additions, &context);
-        outcome_of(self.carry_out(preparing.await?, &context).await?)
+        self.carry_out(preparing.await?, &context).await
     }
 
     async fn prepare_promotion(
@@ -291,7 +292,7 @@ impl Files {
         vouchers: &[String],
         additions: Additions,
         context: &RequestContext,
-    ) -> Result<Prepared, ServiceError> {
+    ) -> Result<Prepared<Promotion>, ServiceError> {
         let replaces = replaces
             .map(|hash| validate::plain_text("replaces", hash, self.base.limits.max_id_length))
             .transpose()?;
@@ -316,9 +317,9 @@ impl Files {
             new_version,
         } = additions;
         let command = if deferred.is_none() && new_version.is_none() {
-            Command::PromoteFile(command)
+            Promotion::Short(command)
         } else {
-            Command::ComposeFile(ComposeFile {
+            Promotion::Long(ComposeFile {
                 deferred,
                 new_version,
                 ..command.composition()
@@ -381,10 +382,10 @@ impl Files {
         if !gives_way(version, file, (chunk, row), &rules) || is_limited && !may_replace() {
             return Ok(false);
         }
-        let command = Command::DiscardFiles(DiscardFiles {
+        let command = DiscardFiles {
             files: vec![version.clone()],
             lifetimes: None,
-        });
+        };
         self.base.propose(command, None, deadline).await?;
         Ok(true)
     }

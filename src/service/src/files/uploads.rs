@@ -10,17 +10,16 @@ use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::row::{Attributes, FileKind, Metadata, Publicity};
 use zephyrfs_core::units::{AppliedIndex, ByteSize};
-use zephyrfs_core::{Command, ReadSet, Rejection, Response, UploadTargets, View};
+use zephyrfs_core::{ReadSet, Rejection, UploadTargets, View};
 use zephyrfs_proto::coordinator as wire;
 
 use super::batch::FileResults;
-use super::compose::Promoted;
 use super::compose::with_metadata;
 use super::registration::{Placing, fingerprint_of};
 use super::stages::Additions;
 use super::validate::ValidFile;
 use super::{Files, validate};
-use crate::base::{Fingerprinter, RequestContext, ServiceError, unexpected_response};
+use crate::base::{Fingerprinter, Promoted, RequestContext, ServiceError};
 
 /// Limits of uploads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -234,12 +233,10 @@ impl Files {
             scope: &context.scope,
             deferral: deferral.filter(|_| self.may_defer(&upload)),
         };
-        let command = |registration| Command::BeginUpload(upload.begin(registration, avoid));
+        let command = |registration| upload.begin(registration, avoid);
         let begun = self.place_file(placing, command, None, context.deadline).await;
-        let (At { index, value }, placed) = begun.inspect_err(|error| context.scope.note_rejection(error))?;
-        let Response::UploadBegun { chunks } = value else {
-            return Err(unexpected_response("begin_upload"));
-        };
+        let (At { index, value: chunks }, placed) =
+            begun.inspect_err(|error| context.scope.note_rejection(error))?;
         let nodes: BTreeSet<&NodeId> = chunks
             .iter()
             .flat_map(|chunk| chunk.stored.iter().chain(&chunk.assigned))
@@ -375,17 +372,17 @@ impl Files {
         })?;
         let _turn = self.turns.take(0, &context).await?;
         let rejection = Rejection::missing(&upload);
-        match self
+        let At {
+            index,
+            value: discarded,
+        } = self
             .base
             .propose(discard(upload), idempotency, context.deadline)
-            .await?
-        {
-            At {
-                index,
-                value: Response::FilesDiscarded { files: 0 },
-            } => Err(ServiceError::Rejected { rejection, index }),
-            At { index, .. } => Ok(At { index, value: () }),
+            .await?;
+        if discarded == 0 {
+            return Err(ServiceError::Rejected { rejection, index });
         }
+        Ok(At { index, value: () })
     }
 }
 
@@ -408,11 +405,11 @@ pub(super) fn quota_of(file: &FileId, view: &View) -> Option<wire::FileQuota> {
     })
 }
 
-fn discard(upload: FileId) -> Command {
-    Command::DiscardFiles(DiscardFiles {
+fn discard(upload: FileId) -> DiscardFiles {
+    DiscardFiles {
         files: vec![upload],
         lifetimes: None,
-    })
+    }
 }
 
 /// Derives the id of an upload from its file, so that a client that starts again continues it.

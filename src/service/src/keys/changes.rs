@@ -148,9 +148,7 @@ impl Keys {
         context: &RequestContext,
     ) -> Result<At<()>, ServiceError> {
         let idempotency = self.base.idempotency(context, || fingerprint)?;
-        let proposing = self
-            .base
-            .propose(change.into_command(), idempotency, context.deadline);
+        let proposing = self.base.propose(change, idempotency, context.deadline);
         let At { index, .. } = context
             .scope
             .audit(&name.into(), proposing, |_| Some(result))

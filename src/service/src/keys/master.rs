@@ -85,7 +85,7 @@ impl Keys {
             id: master.id().to_owned(),
             wraps,
         };
-        let command = KeyChange::Wrap { expected: None, new }.into_command();
+        let command = KeyChange::Wrap { expected: None, new };
         match self.base.propose(command, None, deadline).await {
             Ok(_) => tracing::info!("The cluster encrypts new files from now on"),
             Err(ServiceError::Rejected { .. }) => return Ok(()),
@@ -150,7 +150,7 @@ impl Keys {
         let recovery_keys = new.recovery_keys().join(", ");
         let expected = Some(stored.clone());
         self.base
-            .propose_internal(KeyChange::Wrap { expected, new }.into_command())
+            .propose_internal(KeyChange::Wrap { expected, new })
             .await?;
         tracing::info!(recovery_keys, "The wraps of the master secret were renewed");
         Ok(())

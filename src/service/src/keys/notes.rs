@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use zephyrfs_core::Command;
 use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::row::{KeyNote, KeyRecord, KeyRow, NewRow, WrappedSecret};
 use zephyrfs_core::units::{Millis, Timestamp};
@@ -49,10 +48,10 @@ impl Keys {
     /// Tells the others that this replica cannot open the master secret.
     pub(super) async fn note_locked(&self, valid_for: Millis) -> Result<(), ServiceError> {
         let note = KeyNote::Locked(self.replica.clone());
-        let command = Command::ChangeNamedRow(ChangeNamedRow {
+        let command = ChangeNamedRow {
             id: id_of_locked(&self.replica),
             change: NamedChange::Create(NewRow::key_note(note, Some(valid_for))),
-        });
+        };
         self.base.propose_internal(command).await.map(drop)
     }
 }

@@ -9,11 +9,11 @@ mod space;
 
 use std::sync::Arc;
 
+use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::engine::At;
 use zephyrfs_core::row::{MonitoringRecord, MonitoringRow, NewRow};
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Command, ReadSet};
 
 use crate::base::{Base, RequestContext, ServiceError};
 use crate::health::Health;
@@ -79,7 +79,7 @@ impl Monitoring {
     /// Deletes a record for a request. If it is gone already, a retry or another caller was faster.
     async fn delete(&self, id: String, context: &RequestContext) -> Result<AppliedIndex, ServiceError> {
         let change = NamedChange::Revoke;
-        let command = Command::ChangeNamedRow(ChangeNamedRow { id, change });
+        let command = ChangeNamedRow { id, change };
         match self.base.propose(command, None, context.deadline).await {
             Ok(At { index, .. }) | Err(ServiceError::Rejected { index, .. }) => Ok(index),
             Err(error) => Err(error),
@@ -87,9 +87,9 @@ impl Monitoring {
     }
 }
 
-fn creation(id: String, record: MonitoringRecord) -> Command {
+fn creation(id: String, record: MonitoringRecord) -> ChangeNamedRow {
     let change = NamedChange::Create(NewRow::monitoring(record));
-    Command::ChangeNamedRow(ChangeNamedRow { id, change })
+    ChangeNamedRow { id, change }
 }
 
 const fn refusal(reason: String) -> ServiceError {

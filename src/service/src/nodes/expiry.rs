@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use zephyrfs_core::SilenceTimer;
 use zephyrfs_core::command::{ExpireNodes, PAGE};
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::{Command, Response, SilenceTimer};
 use zephyrfs_runtime::duration;
 
 use super::Nodes;
-use crate::base::{DEFAULT_TIMEOUT, Job, JobError};
+use crate::base::{Job, JobError};
 
 /// Checks per `node_inactive_after`; the interval is at most one second.
 const CHECKS_PER_TIMEOUT: u32 = 10;
@@ -50,18 +50,12 @@ impl Job for Expiry {
         for page in due.chunks(PAGE) {
             // A node is not silent just because its heartbeat waits here.
             self.nodes.record_pending_of(page).await?;
-            let command = Command::ExpireNodes(ExpireNodes {
+            let command = ExpireNodes {
                 nodes: page.to_vec(),
                 silent_since,
-            });
-            let result = self.nodes.base.execute(command, None, DEFAULT_TIMEOUT).await;
-            if let Response::NodesExpired {
-                inactive,
-                back_in_service,
-            } = result?.value
-            {
-                log_changes(&inactive, &back_in_service, self.inactive_after);
-            }
+            };
+            let expired = self.nodes.base.propose_internal(command).await?;
+            log_changes(&expired.inactive, &expired.back_in_service, self.inactive_after);
         }
         Ok(())
     }

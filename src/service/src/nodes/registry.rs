@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use tracing::{info, warn};
+use zephyrfs_core::Rejection;
 use zephyrfs_core::command::{RegisterNode, ReviewDisks, UnregisterNode};
 use zephyrfs_core::engine::{At, NodeWithHeartbeat};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::capability::CLUSTER_ID;
 use zephyrfs_core::row::{HeartbeatRow, NodeRow, NodeStatus};
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_core::{Command, Rejection, Response};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 use zephyrfs_runtime::json_field::json;
@@ -20,9 +20,9 @@ use zephyrfs_runtime::json_field::json;
 use super::request::{ActiveNodesQuery, NodeListQuery, NodeRegistration};
 use super::validate::ValidRegistration;
 use super::{Nodes, validate};
+use crate::base::commands::Registration;
 use crate::base::{
     Credential, Fingerprinter, ListPage, RequestContext, ServiceError, decode_token, encode_token,
-    unexpected_response,
 };
 use crate::placement::{admit, node_bytes};
 
@@ -152,7 +152,7 @@ impl Nodes {
         if is_ahead {
             self.doubt_copies_of(&node, context.deadline).await?;
         }
-        let command = Command::RegisterNode(RegisterNode {
+        let command = RegisterNode {
             node: node.clone(),
             resumes: !is_ahead && context.process.as_ref().is_some_and(|process| process.resumes),
             is_foreign,
@@ -161,17 +161,14 @@ impl Nodes {
             capabilities,
             peers,
             inactive_after: self.base.settings().node_inactive_after.into(),
-        });
+        };
         let At { index, value } = self.base.propose(command, idempotency, context.deadline).await?;
-        if value == Response::NodeInUse {
+        // A retry with the same idempotency key gets the id that the first request was assigned.
+        let Registration::Done { node, peers, known } = value else {
             return Err(ServiceError::Rejected {
                 rejection: Rejection::NodeInUse { node },
                 index,
             });
-        }
-        // A retry with the same idempotency key gets the id that the first request was assigned.
-        let Response::NodeRegistered { node, peers, known } = value else {
-            return Err(unexpected_response("register_node"));
         };
         info!(node_id = %node, addresses = json(&addresses), capacity = capacity.get(), known, "Node registered");
         let value = RegisteredNode {
@@ -191,10 +188,10 @@ impl Nodes {
 
     /// Puts the copies of a node in doubt that last registered in another cluster, or before the state was restored.
     async fn doubt_copies_of(&self, node: &NodeId, deadline: Option<Instant>) -> Result<(), ServiceError> {
-        let command = Command::ReviewDisks(ReviewDisks {
+        let command = ReviewDisks {
             restored: vec![node.clone()],
             ..ReviewDisks::default()
-        });
+        };
         self.base.propose(command, None, deadline).await?;
         warn!(
             node_id = %node,
@@ -221,14 +218,11 @@ impl Nodes {
             .text(&reason)
             .finish();
         let idempotency = self.base.idempotency(&context, || fingerprint)?;
-        let command = Command::UnregisterNode(UnregisterNode {
+        let command = UnregisterNode {
             node: node.clone(),
             reason: reason.clone(),
-        });
-        let At { index, value } = self.base.propose(command, idempotency, context.deadline).await?;
-        let Response::NodeUnregistered = value else {
-            return Err(unexpected_response("unregister_node"));
         };
+        let At { index, .. } = self.base.propose(command, idempotency, context.deadline).await?;
         self.pending_beats.forget(&node);
         info!(node_id = %node, reason, "Node unregistered");
         Ok(At { index, value: () })

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use zephyrfs_core::ReadSet;
 use zephyrfs_core::command::{PAGE, UnregisterNode};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{ChunkCopy, CopyState, DesiredState, NodeRow, ObservedState};
 use zephyrfs_core::units::Millis;
-use zephyrfs_core::{Command, ReadSet, Response};
 
 use super::Nodes;
-use crate::base::{ServiceError, local, unexpected_response};
+use crate::base::{ServiceError, local};
 
 /// Time after which a silent node without copies is unregistered.
 const FORGET_AFTER: Millis = Millis::from_seconds(30 * 24 * 60 * 60);
@@ -39,13 +39,11 @@ impl Nodes {
             if self.without_copies(vec![node.clone()]).await?.is_empty() {
                 continue;
             }
-            let command = Command::UnregisterNode(UnregisterNode {
+            let command = UnregisterNode {
                 node: node.clone(),
                 reason: "silent for 30 days, and without copies".to_owned(),
-            });
-            let Response::NodeUnregistered = self.base.propose_internal(command).await? else {
-                return Err(unexpected_response("unregister_node"));
             };
+            self.base.propose_internal(command).await?;
             self.pending_beats.forget(&node);
             tracing::info!(node_id = %node, "Node unregistered: it was inactive for 30 days and stores nothing");
             count += 1;

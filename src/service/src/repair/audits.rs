@@ -10,7 +10,7 @@ use zephyrfs_core::evidence::{
 };
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::NodeRow;
-use zephyrfs_core::{Command, NodeMap, ReadSet};
+use zephyrfs_core::{NodeMap, ReadSet};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
@@ -86,7 +86,7 @@ impl Repairer {
         plans.extend(self.plan_read_backs(node_map, read_backs).await?);
 
         if review != ReviewDisks::default() {
-            self.base.propose_internal(Command::ReviewDisks(review)).await?;
+            self.base.propose_internal(review).await?;
         }
         self.propose_verifications(&plans).await
     }
@@ -190,10 +190,10 @@ impl Repairer {
     pub(super) async fn propose_verifications(&self, plans: &[VerificationPlan]) -> Result<(), ServiceError> {
         for plans in plans.chunks(PAGE) {
             self.base
-                .propose_internal(Command::AssignVerifications(AssignVerifications {
+                .propose_internal(AssignVerifications {
                     plans: plans.to_vec(),
                     time: self.base.settings().task_time(),
-                }))
+                })
                 .await?;
         }
         Ok(())

@@ -15,13 +15,13 @@ use zephyrfs_core::repair::{
 };
 use zephyrfs_core::row::{ChunkRow, CopyState, NodeRow};
 use zephyrfs_core::units::{Millis, Timestamp};
-use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
+use zephyrfs_core::{NodeMap, ReadSet};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
 use super::changes::{ChunkWork, FinishedPass};
 use super::report::PassReport;
-use crate::base::{ServiceError, local, unexpected_response};
+use crate::base::{ServiceError, local};
 
 /// Chunks per page: few enough that neither planning a page nor the resulting command delays clients.
 const CHUNKS_PER_PAGE: usize = 200;
@@ -349,41 +349,33 @@ impl Repairer {
         self.propose_copies(plan, counts).await?;
         self.propose_verifications(&plan.verifications).await?;
         for copies in plan.trims.chunks(PAGE) {
-            let command = Command::TrimCopies(TrimCopies {
+            let command = TrimCopies {
                 copies: copies.to_vec(),
                 wanted,
                 not_after: self.base.now().plus(PLAN_VALIDITY),
                 time,
-            });
-            let Response::CopiesTrimmed { trimmed } = self.base.propose_internal(command).await? else {
-                return Err(unexpected_response("trim_copies"));
             };
-            counts.trimmed += trimmed;
+            counts.trimmed += self.base.propose_internal(command).await?;
         }
         for replicas in plan.forgettable.chunks(PAGE) {
-            let command = Command::ForgetReplicas(ForgetReplicas {
+            let command = ForgetReplicas {
                 replicas: replicas.to_vec(),
                 wanted,
                 not_after: self.base.now().plus(PLAN_VALIDITY),
-            });
-            let Response::ReplicasForgotten { forgotten } = self.base.propose_internal(command).await? else {
-                return Err(unexpected_response("forget_replicas"));
             };
-            counts.forgotten += forgotten;
+            counts.forgotten += self.base.propose_internal(command).await?;
         }
         Ok(())
     }
 
     async fn propose_copies(&self, plan: &RepairPlan, counts: &mut RoundCounts) -> Result<(), ServiceError> {
         for (copies, sizes) in plan.copies.chunks(PAGE).zip(plan.promises.chunks(PAGE)) {
-            let command = Command::AssignReplicas(AssignReplicas {
+            let command = AssignReplicas {
                 copies: copies.to_vec(),
                 wanted: self.base.settings().replication_factor,
                 time: self.base.settings().task_time(),
-            });
-            let Response::TasksStarted { started } = self.base.propose_internal(command).await? else {
-                return Err(unexpected_response("assign_replicas"));
             };
+            let started = self.base.propose_internal(command).await?;
             for (copy, bytes) in copies.iter().zip(sizes) {
                 self.findings.add_bytes(TaskClass::from(copy.reason), *bytes);
             }

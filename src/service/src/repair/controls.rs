@@ -11,11 +11,10 @@ use zephyrfs_core::health::{HistoryFacts, PlainFacts, WatchFacts};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{Brake, TaskClass};
 use zephyrfs_core::units::ByteSize;
-use zephyrfs_core::{Command, Response};
 
 use super::Repairer;
 use super::report::{BackupSchedule, RepairReport, RepairStatistics};
-use crate::base::{InvalidField, RequestContext, ServiceError, unexpected_response};
+use crate::base::{InvalidField, RequestContext, ServiceError};
 
 /// An operator's change to repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -158,10 +157,7 @@ impl Repairer {
             let reason = "repair has not started yet; retry in a moment".to_owned();
             return Err(ServiceError::Unavailable { reason });
         }
-        let At { index, .. } = self
-            .base
-            .propose(Command::UpdateCluster(update), None, context.deadline)
-            .await?;
+        let At { index, .. } = self.base.propose(update, None, context.deadline).await?;
         tracing::warn!(change = value, "An operator changed the repair settings");
         Ok(At { index, value })
     }
@@ -223,14 +219,10 @@ impl Repairer {
         let silent: Vec<NodeId> = brake.silent.iter().cloned().collect();
         let mut written_off = 0;
         for nodes in silent.chunks(PAGE) {
-            let command = Command::WriteOffNodes(WriteOffNodes {
+            let command = WriteOffNodes {
                 nodes: nodes.to_vec(),
-            });
-            let Response::NodesWrittenOff { nodes } = self.base.propose(command, None, deadline).await?.value
-            else {
-                return Err(unexpected_response("write_off_nodes"));
             };
-            written_off += nodes;
+            written_off += self.base.propose(command, None, deadline).await?.value;
         }
         if written_off > 0 {
             tracing::warn!(

@@ -8,12 +8,12 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::{DueCopies, GarbageCheck, OpenTasks, SlowNodes, TaskLimits, is_kept_copy};
 use zephyrfs_core::row::{ChunkRow, ClusterRow};
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_core::{Command, NodeMap, ReadSet, Response, Usage};
+use zephyrfs_core::{NodeMap, ReadSet, Usage};
 use zephyrfs_runtime::clock;
 
 use super::Repairer;
 use super::pass_schedule::PassSchedule;
-use crate::base::{ServiceError, local, unexpected_response};
+use crate::base::{ServiceError, local};
 use crate::copies::is_waiting;
 
 /// Pages of unreferenced chunks processed per round.
@@ -187,17 +187,14 @@ impl Repairer {
     async fn delete_copies(&self, copies: Vec<(ChunkId, NodeId)>) -> Result<DeletionCounts, ServiceError> {
         let mut deleted = DeletionCounts::default();
         for copies in copies.chunks(PAGE) {
-            let command = Command::DeleteCopies(DeleteCopies {
+            let command = DeleteCopies {
                 copies: copies.to_vec(),
                 unreferenced_since: self.unreferenced_since(),
                 time: self.base.settings().task_time(),
-            });
-            let Response::CopiesDeleted { started, forgotten } = self.base.propose_internal(command).await?
-            else {
-                return Err(unexpected_response("delete_copies"));
             };
-            deleted.started += started;
-            deleted.forgotten += forgotten;
+            let done = self.base.propose_internal(command).await?;
+            deleted.started += done.started;
+            deleted.forgotten += done.forgotten;
         }
         Ok(deleted)
     }

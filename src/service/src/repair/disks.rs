@@ -9,10 +9,11 @@ use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::repair::has_lost_disk;
 use zephyrfs_core::row::{DiskEvidence, DiskState, TaskKind};
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
+use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::Repairer;
-use crate::base::{ServiceError, local, unexpected_response};
+use crate::base::commands::{DiskVerdicts, RecordedInventory};
+use crate::base::{ServiceError, local};
 
 /// Nodes whose disks were reviewed.
 #[derive(Debug, Default)]
@@ -179,10 +180,7 @@ impl Repairer {
     }
 
     async fn propose_review(&self, review: ReviewDisks) -> Result<(), ServiceError> {
-        let command = Command::ReviewDisks(review);
-        let Response::DisksReviewed { confirmed, lost } = self.base.propose_internal(command).await? else {
-            return Err(unexpected_response("review_disks"));
-        };
+        let DiskVerdicts { confirmed, lost } = self.base.propose_internal(review).await?;
         for node in confirmed {
             tracing::info!(node_id = %node, "Node still has its chunks after its restart");
         }
@@ -204,7 +202,7 @@ impl Repairer {
         }
         for (node, chunks) in by_node {
             for missing in chunks.chunks(PAGE) {
-                let command = Command::RecordInventory(RecordInventory {
+                let command = RecordInventory {
                     node: node.clone(),
                     held: Vec::new(),
                     missing: missing.to_vec(),
@@ -214,11 +212,8 @@ impl Repairer {
                     vouched: Default::default(),
                     order: None,
                     removed: Vec::new(),
-                });
-                let Response::InventoryRecorded { missing, .. } = self.base.propose_internal(command).await?
-                else {
-                    return Err(unexpected_response("record_inventory"));
                 };
+                let RecordedInventory { missing, .. } = self.base.propose_internal(command).await?;
                 tracing::info!(node_id = %node, copies = missing, "Recorded copies that a node has lost");
             }
         }

@@ -4,10 +4,11 @@ use zephyrfs_core::command::{FinishDrains, PAGE, ReviewDisks};
 use zephyrfs_core::drains::Obstacle;
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::AfterDrain;
-use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
+use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::Repairer;
-use crate::base::{ServiceError, local, unexpected_response};
+use crate::base::commands::FinishedDrains;
+use crate::base::{ServiceError, local};
 
 impl Repairer {
     /// Returns those nodes without stored copies that are not needed for anything else.
@@ -22,10 +23,10 @@ impl Repairer {
                 None => free.push(node),
                 Some(Obstacle::Inventory { was_asked: false }) => {
                     self.base
-                        .propose_internal(Command::ReviewDisks(ReviewDisks {
+                        .propose_internal(ReviewDisks {
                             to_list: vec![node],
                             ..ReviewDisks::default()
-                        }))
+                        })
                         .await?;
                 }
                 Some(_) => {}
@@ -42,10 +43,10 @@ impl Repairer {
         let needed: Vec<_> = needed.map(|node| node.id.clone()).take(PAGE).collect();
         if !needed.is_empty() {
             self.base
-                .propose_internal(Command::ReviewDisks(ReviewDisks {
+                .propose_internal(ReviewDisks {
                     needed,
                     ..ReviewDisks::default()
-                }))
+                })
                 .await?;
         }
         let draining: Vec<NodeId> = node_map
@@ -78,11 +79,8 @@ impl Repairer {
             if empty.is_empty() {
                 continue;
             }
-            let command = Command::FinishDrains(FinishDrains { nodes: empty });
-            let Response::DrainsFinished { drained, removed } = self.base.propose_internal(command).await?
-            else {
-                return Err(unexpected_response("finish_drains"));
-            };
+            let command = FinishDrains { nodes: empty };
+            let FinishedDrains { drained, removed } = self.base.propose_internal(command).await?;
             for node in drained {
                 tracing::info!(node_id = %node, "Node drained; it can be switched off");
             }

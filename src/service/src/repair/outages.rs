@@ -1,9 +1,9 @@
 //! Records the ends of outages: of a mass failure, and of each inactive node whose copies have all been replaced.
 
+use zephyrfs_core::NodeMap;
 use zephyrfs_core::command::{ReviewDisks, UpdateCluster};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{PageVerdict, ReplacementCheck, ReplacementChecks};
-use zephyrfs_core::{Command, NodeMap};
 
 use super::Repairer;
 use crate::base::ServiceError;
@@ -52,7 +52,7 @@ impl Repairer {
                     replaced: vec![(node.clone(), nodes.now)],
                     ..ReviewDisks::default()
                 };
-                self.base.propose_internal(Command::ReviewDisks(review)).await?;
+                self.base.propose_internal(review).await?;
                 tracing::info!(node_id = %node, "All copies on an inactive node have been replaced");
             }
         }

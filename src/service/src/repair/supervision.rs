@@ -1,6 +1,5 @@
 //! Supervision of the cluster by the leader, and the settings that all replicas share.
 
-use zephyrfs_core::Command;
 use zephyrfs_core::command::{PAGE, ReviewDisks, UpdateCluster};
 use zephyrfs_core::engine::EngineStatus;
 use zephyrfs_core::id::{NodeId, Stage};
@@ -51,10 +50,10 @@ impl Repairer {
         let nodes: Vec<NodeId> = nodes.into_iter().map(|(id, _)| id).collect();
         for restored in nodes.chunks(PAGE) {
             self.base
-                .propose_internal(Command::ReviewDisks(ReviewDisks {
+                .propose_internal(ReviewDisks {
                     restored: restored.to_vec(),
                     ..ReviewDisks::default()
-                }))
+                })
                 .await?;
         }
         self.base

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use zephyrfs_core::command::{AbandonTasks, PAGE, RenewTasks, RevokeDeletions};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::repair::{OpenTasks, RepairMemory, SlowNodes, TaskAction, TaskLimits, could_fetch};
-use zephyrfs_core::{Command, NodeMap, ReadSet, Response};
+use zephyrfs_core::{NodeMap, ReadSet};
 
 use super::Repairer;
-use crate::base::{ServiceError, local, unexpected_response};
+use crate::base::{ServiceError, local};
 
 impl Repairer {
     /// Reads all tasks.
@@ -44,21 +44,17 @@ impl Repairer {
     ) -> Result<(), ServiceError> {
         let failed = self.failed_nodes(node_map, open).await?;
         for tasks in open.tasks_with(TaskAction::Renew).chunks(PAGE) {
-            let command = Command::RenewTasks(RenewTasks {
+            let command = RenewTasks {
                 tasks: tasks.to_vec(),
                 time: self.base.settings().task_time(),
-            });
-            let Response::TasksRenewed { renewed } = self.base.propose_internal(command).await? else {
-                return Err(unexpected_response("renew_tasks"));
             };
+            let renewed = self.base.propose_internal(command).await?;
             tracing::debug!(renewed, "Tasks renewed");
         }
         for tasks in open.tasks_with(TaskAction::Abandon).chunks(PAGE) {
             let tasks = tasks.to_vec();
-            let command = Command::AbandonTasks(AbandonTasks { tasks });
-            let Response::TasksAbandoned { abandoned } = self.base.propose_internal(command).await? else {
-                return Err(unexpected_response("abandon_tasks"));
-            };
+            let command = AbandonTasks { tasks };
+            let abandoned = self.base.propose_internal(command).await?;
             tracing::info!(
                 abandoned,
                 "Tasks abandoned because their nodes did not finish them"
@@ -66,10 +62,10 @@ impl Repairer {
         }
         for tasks in open.tasks_with(TaskAction::Revoke).chunks(PAGE) {
             self.base
-                .propose_internal(Command::RevokeDeletions(RevokeDeletions {
+                .propose_internal(RevokeDeletions {
                     tasks: tasks.to_vec(),
                     needs_inventory: true,
-                }))
+                })
                 .await?;
             tracing::info!(
                 copies = tasks.len(),

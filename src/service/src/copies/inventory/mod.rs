@@ -25,12 +25,12 @@ use zephyrfs_core::evidence::missing_disk;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::row::{CopyState, DiskEvidence, TaskKind};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
-use zephyrfs_core::{Command, ReadSet, Rejection, Response, View};
+use zephyrfs_core::{ReadSet, Rejection, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::inventory::PartDigest;
 
 use super::{Copies, validate};
-use crate::base::{Base, InvalidField, NodeProcess, ServiceError, local_at, unexpected_response};
+use crate::base::{Base, InvalidField, NodeProcess, ServiceError, local_at};
 use expected::{ExpectedChunks, MAX_CHUNKS, key_of};
 use sizes::Digests;
 use slots::InventorySlot;
@@ -172,10 +172,10 @@ impl Copies {
                 let index = self
                     .base
                     .propose(
-                        Command::RevokeDeletions(RevokeDeletions {
+                        RevokeDeletions {
                             tasks,
                             needs_inventory: false,
-                        }),
+                        },
                         None,
                         None,
                     )
@@ -341,10 +341,7 @@ impl Inventory {
     }
 
     async fn review(&mut self, review: ReviewDisks) -> Result<(), ServiceError> {
-        let reviewed = self
-            .base
-            .propose(Command::ReviewDisks(review), None, None)
-            .await?;
+        let reviewed = self.base.propose(review, None, None).await?;
         self.index = self.index.max(reviewed.index);
         Ok(())
     }
@@ -438,19 +435,11 @@ impl Inventory {
     }
 
     async fn record(&mut self, held: Vec<HeldChunk>, missing: Vec<ChunkId>) -> Result<(), ServiceError> {
-        let command = Command::RecordInventory(self.command(held, missing));
+        let command = self.command(held, missing);
         let At { index, value } = self.base.propose(command, None, None).await?;
-        let Response::InventoryRecorded {
-            found,
-            missing,
-            quarantined,
-        } = value
-        else {
-            return Err(unexpected_response("record_inventory"));
-        };
-        self.taken.found += found;
-        self.taken.missing += missing;
-        self.taken.quarantined += quarantined;
+        self.taken.found += value.found;
+        self.taken.missing += value.missing;
+        self.taken.quarantined += value.quarantined;
         self.index = self.index.max(index);
         Ok(())
     }

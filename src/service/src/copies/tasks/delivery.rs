@@ -13,7 +13,7 @@ use zephyrfs_core::row::{
     ChunkRow, ClusterRow, CopyState, DiskEvidence, Form, NodeRow, Shard, TaskKind, TaskReason, TaskRow,
 };
 use zephyrfs_core::units::{AppliedIndex, Millis, Timestamp};
-use zephyrfs_core::{Command, NodeMap, ReadSet, View};
+use zephyrfs_core::{NodeMap, ReadSet, View};
 use zephyrfs_proto::task::{Source, Task};
 use zephyrfs_runtime::clock;
 
@@ -135,7 +135,7 @@ impl Copies {
         let mut last = index;
         for tasks in planned.chunks(PAGE) {
             let tasks = tasks.to_vec();
-            let command = Command::StartDeletions(StartDeletions { tasks, wanted });
+            let command = StartDeletions { tasks, wanted };
             last = self.base.propose(command, None, deadline).await?.index;
         }
         Ok(Some(last))

@@ -7,13 +7,13 @@ mod shared_budget;
 
 use std::time::{Duration, Instant};
 
+use zephyrfs_core::View;
 use zephyrfs_core::command::{ApplyPolicies, ChangePolicy};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::Stage;
 use zephyrfs_core::retention::Retention;
 use zephyrfs_core::row::{Coverage, Policies, PolicySettings};
 use zephyrfs_core::units::{AppliedIndex, ByteSize, Millis};
-use zephyrfs_core::{Command, View};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 
@@ -229,10 +229,7 @@ impl Files {
             }
             None => None,
         };
-        let At { index, .. } = self
-            .base
-            .propose(Command::ChangePolicy(change), idempotency, deadline)
-            .await?;
+        let At { index, .. } = self.base.propose(change, idempotency, deadline).await?;
         if ends_versions {
             let time = APPLY_TIME.min(time_left(deadline) / 4);
             let discarded = tokio::time::timeout(time, self.discard_versions_of(&prefix)).await;
@@ -344,7 +341,7 @@ impl Files {
                     prefix: prefix.clone(),
                     ..ChangePolicy::default()
                 };
-                self.base.propose_internal(Command::ChangePolicy(change)).await?;
+                self.base.propose_internal(change).await?;
             }
         }
         Ok(())
@@ -357,10 +354,7 @@ impl Files {
         policies: &At<Policies>,
         until: Option<Instant>,
     ) -> Result<(), ServiceError> {
-        let apply = |files, finished| {
-            self.base
-                .propose_internal(Command::ApplyPolicies(ApplyPolicies { files, finished }))
-        };
+        let apply = |files, finished| self.base.propose_internal(ApplyPolicies { files, finished });
         for (stage, prefix) in places(&policies.value, prefix) {
             let mut scan = self
                 .base

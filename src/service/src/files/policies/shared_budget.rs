@@ -1,6 +1,5 @@
 //! Sizes the budget that the folders without a quota share for their history.
 
-use zephyrfs_core::Command;
 use zephyrfs_core::command::ChangePolicy;
 use zephyrfs_core::placement::shared_history_budget;
 use zephyrfs_core::row::Policies;
@@ -41,7 +40,7 @@ impl Files {
             history_budget: Some(Some(budget)),
             ..ChangePolicy::default()
         };
-        self.base.propose_internal(Command::ChangePolicy(change)).await?;
+        self.base.propose_internal(change).await?;
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use zephyrfs_core::gate::locks::is_locked;
 use zephyrfs_core::id::{FileId, Stage};
 use zephyrfs_core::row::{Authority, Fate, FileRow, Policies};
 use zephyrfs_core::units::{AppliedIndex, ByteSize};
-use zephyrfs_core::{Command, ReadSet, Rejection};
+use zephyrfs_core::{ReadSet, Rejection};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 
@@ -199,10 +199,10 @@ impl Files {
         for mut versions in batches(rows) {
             // A command skips a version whose chunks another one of its versions has just left.
             while !versions.is_empty() {
-                let command = Command::DiscardFiles(DiscardFiles {
+                let command = DiscardFiles {
                     files: versions.clone(),
                     lifetimes: None,
-                });
+                };
                 purged.index = self.base.propose(command, None, context.deadline).await?.index;
                 versions = self.unpurged(&versions, context).await?;
             }
@@ -230,12 +230,12 @@ impl Files {
             .iter()
             .filter(|(_, row)| !options.is_dry_run && binds(row, Authority::Operator));
         let unlock = |(id, row): &(FileId, FileRow)| {
-            let command = Command::ChangeLock(ChangeLock {
+            let command = ChangeLock {
                 version: Seen::of(id, row),
                 retention: Some(None),
                 is_held: None,
                 authority: options.authority,
-            });
+            };
             self.base.propose(command, None, context.deadline)
         };
         let unlocking: Vec<_> = bypassed.map(unlock).collect();

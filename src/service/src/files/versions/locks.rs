@@ -1,11 +1,11 @@
 //! Checks what requests ask for in locks, and changes them.
 
+use zephyrfs_core::Rejection;
 use zephyrfs_core::command::{ChangeLock, NewVersion};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::row::{Authority, LockMode};
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
-use zephyrfs_core::{Command, Rejection};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::rest::ChangeLockRequest;
 
@@ -107,12 +107,12 @@ impl Files {
                 let rejection = Rejection::missing(&file);
                 current.ok_or(ServiceError::Rejected { rejection, index })?
             };
-            let command = Command::ChangeLock(ChangeLock {
+            let command = ChangeLock {
                 version: target.seen(),
                 retention,
                 is_held: request.is_held,
                 authority: authority_of(&context.scope, request.bypass_governance),
-            });
+            };
             let changing = self.base.propose(command, None, context.deadline);
             match context
                 .scope

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use zephyrfs_core::Command;
 use zephyrfs_core::command::{Position, WithdrawVersion};
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::FileId;
@@ -118,7 +117,7 @@ impl Files {
         top: &mut Option<Entry>,
         authority: Authority,
         context: &RequestContext,
-    ) -> Result<Command, ServiceError> {
+    ) -> Result<WithdrawVersion, ServiceError> {
         let file = target.id.public();
         let is_null = target.row.version_id() == VersionId::Null;
         let is_other = |entry: &Entry| entry.row.version_id() != target.row.version_id();
@@ -135,12 +134,12 @@ impl Files {
             hidden.extend(stack.hidden().iter().filter(|_| is_null).cloned());
         }
         *top = newest.first().cloned();
-        Ok(Command::WithdrawVersion(WithdrawVersion {
+        Ok(WithdrawVersion {
             version: target.seen(),
             position: Position::of(target, &newest),
             hidden,
             keep_for: self.keep_for(),
             authority,
-        }))
+        })
     }
 }

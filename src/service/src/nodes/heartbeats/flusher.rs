@@ -10,12 +10,12 @@ use tracing::{info, warn};
 use zephyrfs_core::command::{Heartbeat, PAGE, RecordHeartbeats};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Command, ReadSet, Rejection, Response};
+use zephyrfs_core::{ReadSet, Rejection};
 use zephyrfs_runtime::{Throttle, clock};
 
 use super::pending::ReceivedBeat;
 use super::urgent::UrgentBeat;
-use crate::base::{ServiceError, local_at, translate, unexpected_response, wait_until};
+use crate::base::{ServiceError, local_at, wait_until};
 use crate::nodes::Nodes;
 
 /// Timeout of a command. Its heartbeats are then proposed again, since recording one twice is harmless.
@@ -147,18 +147,14 @@ impl Nodes {
                 stats: beat.stats,
             })
             .collect();
-        let command = Command::RecordHeartbeats(RecordHeartbeats {
+        let command = RecordHeartbeats {
             beats,
             inactive_after: self.base.settings().node_inactive_after.into(),
-        });
-        let result = self.base.execute(command, None, within).await;
-        let answer = result.map_err(|error| translate(error, false))?;
-        let Response::HeartbeatsRecorded { refused } = answer.value else {
-            return Err(unexpected_response("record_heartbeats"));
         };
+        let answer = self.base.propose_internal_within(command, within).await?;
         Ok(RecordedBatch {
             index: answer.index,
-            refused: refused.into_iter().collect(),
+            refused: answer.value.refused.into_iter().collect(),
         })
     }
 }

@@ -15,7 +15,7 @@ use zephyrfs_core::engine::{At, Freshness, KnownNode};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{ClusterRow, HeartbeatRow, NodeRow, NodeStats, ObservedState};
 use zephyrfs_core::units::AppliedIndex;
-use zephyrfs_core::{Command, ReadSet, Rejection, View};
+use zephyrfs_core::{ReadSet, Rejection, View};
 use zephyrfs_runtime::clock;
 
 use super::pending::ReceivedBeat;
@@ -258,10 +258,10 @@ impl<'a> Window<'a> {
 
     /// Until a node has started again, other nodes must not be stopped because of its copies.
     async fn record_stops(&mut self) -> Result<(), ServiceError> {
-        let command = Command::ReviewDisks(ReviewDisks {
+        let command = ReviewDisks {
             to_list: take(&mut self.stopping),
             ..ReviewDisks::default()
-        });
+        };
         let recorded = self.nodes.base.propose(command, None, self.deadline).await?;
         self.index = self.index.max(recorded.index);
         Ok(())
@@ -288,7 +288,7 @@ impl<'a> Window<'a> {
     async fn record_connectivity(&mut self) {
         let reports = take(&mut self.changed);
         let nodes = reports.len();
-        let command = Command::RecordConnectivity(RecordConnectivity { reports });
+        let command = RecordConnectivity { reports };
         let deadline = Some(leader_deadline(self.deadline));
         match self.nodes.base.propose(command, None, deadline).await {
             Ok(recorded) => self.index = self.index.max(recorded.index),
