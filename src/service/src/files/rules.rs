@@ -58,7 +58,7 @@ impl Files {
     }
 
     /// Applies the rules once more, just before a file appears.
-    pub(super) async fn check_commit(
+    pub(super) async fn apply_rules_again(
         &self,
         file: &FileId,
         rules: Option<&WriteRules>,

@@ -306,7 +306,7 @@ impl Files {
                 .await?;
             let deferred = self.deferred_begin(commit.deferred, &context).await?;
             let is_deferred = deferred.is_some();
-            Box::pin(self.check_commit(&source.public(), commit.rules.as_ref(), is_deferred, &context))
+            Box::pin(self.apply_rules_again(&source.public(), commit.rules.as_ref(), is_deferred, &context))
                 .await?;
             if context.scope.prefixes().is_some()
                 && self
