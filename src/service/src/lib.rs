@@ -46,8 +46,9 @@ pub use drains::{
 };
 pub use files::{
     BegunUpload, ChangeResult, ChangedPolicy, FileChunkDetails, FileDetails, FileListQuery, FileRegistration,
-    FileResults, FileSummary, Files, FolderEntry, FolderPage, ListedVersions, PolicyDetails, PolicyEffect,
-    PolicyList, PurgedVersions, RegisteredFile, RegisteredFiles, StagedFile, UploadFilter, UploadLimits,
+    FileResults, FileSummary, Files, FolderEntry, FolderPage, ListedVersions, OpenedWrite, PolicyDetails,
+    PolicyEffect, PolicyList, PurgedVersions, RegisteredFile, RegisteredFiles, StagedFile, UploadFilter,
+    UploadLimits,
 };
 pub use health::{
     ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, RepairStatus, TaskCount, Why, WhyCopy,

@@ -112,10 +112,7 @@ impl Access {
     }
 
     /// Issues tickets for an upload that this request has just begun or planned. Each place has a chunk, its size and its node.
-    ///
-    /// # Errors
-    /// As [`Self::issue_tickets`].
-    pub async fn tickets_of_plan(
+    pub(crate) async fn tickets_of_plan(
         &self,
         file_id: &str,
         places: &[(ChunkId, u64, NodeId)],

@@ -28,10 +28,7 @@ fn folder_of(id: &str) -> Option<&str> {
 
 impl Files {
     /// Applies the rules and the condition of a write that is about to begin. Returns the notices for its user.
-    ///
-    /// # Errors
-    /// [`ServiceError`]; `Name`, `FileEncrypted`, `OtherKey`, `NoFolder` or `Rejected` for a refusal.
-    pub async fn check_write(
+    pub(super) async fn check_write(
         &self,
         file_id: String,
         rules: &WriteRules,

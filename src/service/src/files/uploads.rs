@@ -9,7 +9,7 @@ use zephyrfs_core::copies::NodeLookup as _;
 use zephyrfs_core::engine::{At, Freshness};
 use zephyrfs_core::id::{FileId, NodeId, RequestId, Stage};
 use zephyrfs_core::row::{Attributes, FileKind, Metadata, Publicity};
-use zephyrfs_core::units::{AppliedIndex, ByteSize};
+use zephyrfs_core::units::ByteSize;
 use zephyrfs_core::{ReadSet, Rejection, UploadTargets, View};
 use zephyrfs_proto::coordinator as wire;
 
@@ -140,24 +140,8 @@ impl Files {
         self.begin_all(uploads, avoid_nodes, None, context).await
     }
 
-    /// Begins an upload, or only plans it if that is safe. `seen` is an index that the request has just read.
-    ///
-    /// # Errors
-    /// As [`Self::begin_uploads`].
-    pub async fn begin_or_defer(
-        &self,
-        upload: wire::NewUpload,
-        avoid_nodes: Vec<String>,
-        seen: AppliedIndex,
-        context: RequestContext,
-    ) -> Result<FileResults<BegunUpload>, ServiceError> {
-        // The commit does not repeat which nodes to avoid.
-        let deferral = avoid_nodes.is_empty().then(|| context.following(seen));
-        self.begin_all(vec![upload], avoid_nodes, deferral.as_ref(), context)
-            .await
-    }
-
-    async fn begin_all(
+    /// With a `deferral`, an upload is only planned if that is safe, at the freshness of that context.
+    pub(super) async fn begin_all(
         &self,
         uploads: Vec<wire::NewUpload>,
         avoid_nodes: Vec<String>,

@@ -5,7 +5,6 @@ use zephyrfs_operations as op;
 use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, UPLOAD_RATE, ZONE};
 use zephyrfs_proto::coordinator::{
     BeginUploadsResponse, ChunkOnNode, GetFileInfoResponse, IssueTicketsRequest, IssueTicketsResponse,
-    UploadChunk,
 };
 use zephyrfs_proto::rest::{
     BeginCheckedUploadRequest, BeginCheckedUploadResponse, ChunkTickets, FileAccess, NodeRecord,
@@ -26,115 +25,30 @@ use crate::rest::state::RestState;
 /// A chunk on more nodes comes without them, because each costs a lookup and a ticket.
 const MAX_NODES: usize = 8;
 
-/// Chunks whose tickets come with a begin. A deferred one has no more.
-const MAX_FIRST_CHUNKS: usize = 4;
-
 impl Handler for op::BeginCheckedUpload {
     async fn handle(mut call: Call) -> ApiResult<BeginCheckedUploadResponse> {
         let context = call.write_context()?;
         let rights = Rights::of(&call);
         let body = call.body(Self)?;
-        let BeginCheckedUploadRequest {
-            upload,
-            avoid_nodes,
-            checks,
-            rules,
-            current_hash,
-            without_begin,
-            may_defer,
-        } = body;
-        let files = &call.service().files;
-        let file_id = upload.file_id.clone();
-        let reading = rights
-            .for_read(op::GetUploadLimits::OPERATION, None, &context)
-            .await?;
-        let At { index, value: limits } = files.upload_limits(file_id.clone(), reading).await?;
-        let mut response = BeginCheckedUploadResponse {
-            limits: limits_of_rest(limits, call.state()),
-            ..BeginCheckedUploadResponse::default()
+        let for_limits = rights.for_read(op::GetUploadLimits::OPERATION, None, &context).await?;
+        let for_tickets = async { optional(rights.for_read(op::IssueTickets::OPERATION, None, &context).await) };
+        let opening = call.service().files.open_write(body, for_limits, for_tickets, context.clone());
+        let opened = opening.await?;
+        let index = match &opened.begun {
+            Some(begun) => begun.index(),
+            None => Some(opened.limits.index),
         };
-        if let Some(rules) = &rules {
-            let following = context.following(index);
-            response.notices = files
-                .check_write(file_id.clone(), rules, current_hash, &following)
-                .await?;
-        } else if current_hash.is_some() {
-            return Err(ApiError::invalid("current_hash: needs rules".to_owned()));
-        } else if checks.is_some() {
-            // Ignoring them could overwrite a file that the caller meant to spare.
-            return Err(ApiError::invalid(
-                "checks: are no longer supported; send rules instead, or upgrade the client".to_owned(),
-            ));
-        }
-        if without_begin {
-            return Ok(JsonResponse::ok(Some(index), response));
-        }
-
-        let first_chunks = Vec::from_iter(upload.chunks.iter().take(MAX_FIRST_CHUNKS).cloned());
-        let results = if may_defer {
-            files
-                .begin_or_defer(upload, avoid_nodes, index, context.clone())
-                .await?
-        } else {
-            files
-                .begin_uploads(vec![upload], avoid_nodes, context.clone())
-                .await?
+        let response = BeginCheckedUploadResponse {
+            limits: limits_of_rest(opened.limits.value, call.state()),
+            notices: opened.notices,
+            begun: opened.begun.map(BeginUploadsResponse::convert),
+            tickets: opened.tickets.map(|(chunks, issued)| ChunkTickets {
+                chunks,
+                issued: IssueTicketsResponse::convert(issued),
+            }),
         };
-        let index = results.index();
-        let begun = BeginUploadsResponse::convert(results);
-        response.tickets =
-            tickets_to_write(call.state(), &rights, &context, &begun, &file_id, &first_chunks).await;
-        response.begun = Some(begun);
         Ok(JsonResponse::ok(index, response))
     }
-}
-
-/// Returns the tickets for those nodes of an upload's first chunks that want one, if the caller may have them.
-async fn tickets_to_write(
-    state: &RestState,
-    rights: &Rights,
-    request: &RequestContext,
-    begun: &BeginUploadsResponse,
-    file_id: &str,
-    chunks: &[UploadChunk],
-) -> Option<ChunkTickets> {
-    let upload = begun.results.first()?;
-    let wants_ticket = |id: &&String| {
-        let mut nodes = begun.nodes.iter();
-        nodes.any(|node| node.node_id == **id && is_encrypted(&node.address))
-    };
-    let mut places = Vec::new();
-    let mut named = Vec::new();
-    for (chunk, targets) in chunks.iter().zip(&upload.chunks) {
-        for node in targets
-            .stored
-            .iter()
-            .chain(&targets.assigned)
-            .filter(wants_ticket)
-        {
-            places.push((
-                chunk.hash.as_str().into(),
-                chunk.size.unsigned_abs(),
-                node.as_str().into(),
-            ));
-            named.push(ChunkOnNode {
-                chunk_id: chunk.hash.clone(),
-                node_id: node.clone(),
-                file_id: file_id.to_owned(),
-                upload_id: upload.upload_id.clone(),
-            });
-        }
-    }
-    if places.is_empty() {
-        return None;
-    }
-    let context = optional(rights.for_read(op::IssueTickets::OPERATION, None, request).await)?;
-    let issuing = state.service.access.tickets_of_plan(file_id, &places, &context);
-    let issued = optional(issuing.await.map_err(ApiError::from))?;
-    Some(ChunkTickets {
-        chunks: named,
-        issued: IssueTicketsResponse::convert(issued.value),
-    })
 }
 
 impl Handler for op::GetFileAccess {
