@@ -9,18 +9,21 @@ pub mod backups;
 
 mod access;
 mod base;
+mod catalogue;
 mod cluster;
 mod copies;
 mod directory;
 mod drains;
-mod files;
 mod health;
+mod history;
 mod keys;
 mod monitoring;
 mod nodes;
 mod placement;
+mod policies;
 mod repair;
 mod service;
+mod uploads;
 mod users;
 mod watch;
 
@@ -30,10 +33,11 @@ pub use access::{
 };
 pub use backups::dump_file;
 pub use base::{
-    Caller, ChunkDescription, Credential, DEFAULT_TIMEOUT, IdSource, Identity, InvalidField, Limits,
-    ListPage, NameRefusal, NodeProcess, PageQuery, Promoted, Reach, RequestContext, Scope, ServiceError,
-    Settings,
+    Caller, ChunkDescription, Credential, DEFAULT_TIMEOUT, FileResults, IdSource, Identity, InvalidField,
+    Limits, ListPage, NameRefusal, NodeProcess, PageQuery, Promoted, Reach, RequestContext, Scope,
+    ServiceError, Settings,
 };
+pub use catalogue::{Catalogue, FileChunkDetails, FileDetails, FileListQuery, FileSummary};
 pub use cluster::{Cluster, DatabaseStats, HousekeepingResult};
 pub use copies::{
     ChangeReport, ChunkDetails, ChunkExplanation, ChunkLocation, Copies, DeletionDecision, DeletionStatus,
@@ -44,26 +48,26 @@ pub use directory::{DirectoryKeeper, News, OwnAddresses};
 pub use drains::{
     DrainStatus, Drains, LeftChunk, MAX_NAMED_CHUNKS, NodeStateRequest, NodeStateSet, StopCheck, TooFewNodes,
 };
-pub use files::{
-    BegunUpload, ChangeResult, ChangedPolicy, FileChunkDetails, FileDetails, FileListQuery, FileRegistration,
-    FileResults, FileSummary, Files, FolderEntry, FolderPage, ListedVersions, OpenedWrite, PolicyDetails,
-    PolicyEffect, PolicyList, PurgedVersions, RegisteredFile, RegisteredFiles, StagedFile, UploadFilter,
-    UploadLimits,
-};
 pub use health::{
     ChunkFacts, DataSummary, FileHealth, Health, NodeFacts, RepairStatus, TaskCount, Why, WhyCopy,
 };
+pub use history::{FolderEntry, FolderPage, History, ListedVersions, PurgedVersions, StagedFile};
 pub use keys::{IssuedKey, KeyRefusal, Keys};
 pub use monitoring::Monitoring;
 pub use nodes::{
     ActiveNodesQuery, HeartbeatOutcome, NetworkStats, NetworkStatus, NetworkSummary, NodeDetails, NodeHosts,
     NodeListQuery, NodeRegistration, NodeWithRoutes, Nodes, RegisteredNode,
 };
+pub use policies::{ChangedPolicy, PolicyDetails, PolicyEffect, PolicyKeeper, PolicyList};
 pub use repair::{
     BackupSchedule, BrakeRelease, PassReport, Repair, RepairChange, RepairReport, RepairStatistics, Repairer,
     RunningPass,
 };
 pub use service::Service;
+pub use uploads::{
+    BegunUpload, ChangeResult, FileRegistration, OpenedWrite, RegisteredFile, RegisteredFiles, UploadFilter,
+    UploadLimits, Uploads,
+};
 pub use users::Users;
 pub use watch::{ChangeDetails, ChangedCopy, CutOff, Watch, WatchItem, WatchQuery, Watchers, Watches};
 pub use zephyrfs_core::engine::{At, Consistency, Freshness};
@@ -74,9 +78,9 @@ pub mod jobs {
     pub use crate::backups::{ScheduledBackups, UpgradeBackup};
     pub use crate::base::{Job, JobError, Jobs};
     pub use crate::cluster::{Housekeeping, Releases};
-    pub use crate::files::{PolicyChanges, Retention};
     pub use crate::health::{HistorySurvey, MassChanges, PlainSurvey, WidePrefixes};
     pub use crate::monitoring::{Messages, MirrorWatch, SpaceWatch};
     pub use crate::nodes::Expiry;
+    pub use crate::policies::jobs::{PolicyChanges, Retention};
     pub use crate::repair::{RepairRounds, RestartedNodes};
 }

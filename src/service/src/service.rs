@@ -14,8 +14,8 @@ use crate::jobs::{
 };
 use crate::placement::Placer;
 use crate::{
-    Access, Cluster, Copies, DirectoryKeeper, Drains, Files, Health, Keys, Monitoring, Nodes, Repairer,
-    Users, Watches,
+    Access, Catalogue, Cluster, Copies, DirectoryKeeper, Drains, Health, History, Keys, Monitoring, Nodes,
+    PolicyKeeper, Repairer, Uploads, Users, Watches,
 };
 
 /// The coordinator's components. Each process has one instance, shared by the APIs.
@@ -27,7 +27,10 @@ pub struct Service {
     pub watch: Arc<Watches>,
     pub copies: Arc<Copies>,
     pub nodes: Arc<Nodes>,
-    pub files: Arc<Files>,
+    pub catalogue: Arc<Catalogue>,
+    pub history: Arc<History>,
+    pub uploads: Arc<Uploads>,
+    pub policies: Arc<PolicyKeeper>,
     pub users: Arc<Users>,
     pub repair: Arc<Repairer>,
     pub drains: Arc<Drains>,
@@ -59,16 +62,20 @@ impl Service {
         let placement = Placer::new(&base);
         let copies = Copies::new(&base, &placement);
         let nodes = Nodes::new(&base, &access, &placement, &copies);
-        let files = Files::new(&base, &access, &keys, &placement, &nodes);
+        let catalogue = Catalogue::new(&base);
+        let history = History::new(&base, &keys, &placement, &catalogue);
+        let uploads = Uploads::new(&base, &access, &keys, &placement, &nodes, &catalogue, &history);
+        let policies = PolicyKeeper::new(&base, &placement);
         let repair = Repairer::new(&base, &placement, &nodes);
         let drains = Drains::new(&base, &placement, &repair);
         let node_backups = NodeBackups::new(&base, &keys, &placement, backup_settings.on_nodes.take());
         let directory = DirectoryKeeper::new(&base, &access, &placement, &node_backups);
         let health = Health::new(
-            &base, &access, &keys, &watch, &placement, &copies, &nodes, &files, &repair, &drains, &directory,
+            &base, &access, &keys, &watch, &placement, &copies, &nodes, &catalogue, &history, &repair,
+            &drains, &directory,
         );
         let monitoring = Monitoring::new(&base, &repair, &health);
-        let users = Users::new(&base, &access, &files, &monitoring);
+        let users = Users::new(&base, &access, &catalogue, &policies, &monitoring);
         let backups = Backups::new(&base, &repair, backup_settings);
         let cluster = Cluster::new(&base, &access, &nodes, &repair);
         Self {
@@ -78,7 +85,10 @@ impl Service {
             watch,
             copies,
             nodes,
-            files,
+            catalogue,
+            history,
+            uploads,
+            policies,
             users,
             repair,
             drains,
@@ -96,8 +106,8 @@ impl Service {
         let inactive_after = self.base.configured.node_inactive_after;
         jobs.start(Expiry::new(Arc::clone(&self.nodes), inactive_after));
         jobs.start(Releases::new(Arc::clone(&self.cluster)));
-        jobs.start(Retention::new(Arc::clone(&self.files)));
-        jobs.start(PolicyChanges::new(Arc::clone(&self.files)));
+        jobs.start(Retention::new(Arc::clone(&self.policies)));
+        jobs.start(PolicyChanges::new(Arc::clone(&self.policies)));
         jobs.start(WidePrefixes::new(Arc::clone(&self.health)));
         jobs.start(HistorySurvey::new(Arc::clone(&self.health)));
         jobs.start(PlainSurvey::new(Arc::clone(&self.health)));

@@ -9,12 +9,11 @@ use futures::stream::unfold;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 use zephyrfs_core::engine::At;
-use zephyrfs_core::id::Stage;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorService;
 use zephyrfs_service::{
     ChangeReport, FileRegistration, FileResults, NodeStateRequest, RepairChange, Service, ServiceError,
-    Watch, WatchQuery,
+    UploadFilter, Watch, WatchQuery,
 };
 
 use super::context::{accept, accept_stream, with_news, with_state_time};
@@ -130,7 +129,7 @@ impl CoordinatorService for Handlers {
         check_readable(&message, self.max_message_size).map_err(status)?;
         let registered = self
             .service
-            .files
+            .uploads
             .register_file(message.converted(), context)
             .await;
         fit(respond_or_reject(registered), self.max_message_size)
@@ -142,7 +141,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::GetFileInfoResponse> {
         let (context, wire::GetFileInfoRequest { file_id }) = accept(request)?;
         fit(
-            respond_or_reject(self.service.files.file(file_id, context).await),
+            respond_or_reject(self.service.catalogue.file(file_id, context).await),
             self.max_message_size,
         )
     }
@@ -211,7 +210,7 @@ impl CoordinatorService for Handlers {
         ) = accept(request)?;
         respond_or_reject(
             self.service
-                .files
+                .catalogue
                 .delete_file_if(file_id, expected_hash, context)
                 .await,
         )
@@ -222,7 +221,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ListFilesRequest>,
     ) -> RpcResult<wire::ListFilesResponse> {
         let (context, message) = accept(request)?;
-        respond(self.service.files.list_files(message.converted(), context).await)
+        respond(
+            self.service
+                .catalogue
+                .list_files(message.converted(), context)
+                .await,
+        )
     }
 
     async fn get_node(&self, request: Request<wire::GetNodeRequest>) -> RpcResult<wire::GetNodeResponse> {
@@ -570,7 +574,7 @@ impl CoordinatorService for Handlers {
         let accepted =
             |file| check_readable(&file, self.max_message_size).map(|()| FileRegistration::convert(file));
         let files = files.into_iter().map(accepted).collect();
-        let registered = self.service.files.register_files(files, context).await;
+        let registered = self.service.uploads.register_files(files, context).await;
         fit(respond_to_files(registered), self.max_message_size)
     }
 
@@ -580,7 +584,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::UploadLimits> {
         let (context, wire::GetUploadLimitsRequest { file_id }) = accept(request)?;
         let response: Response<wire::UploadLimits> =
-            respond(self.service.files.upload_limits(file_id, context).await)?;
+            respond(self.service.uploads.upload_limits(file_id, context).await)?;
         Ok(response.map(|limits| wire::UploadLimits {
             max_chunks: limits
                 .max_chunks
@@ -597,7 +601,7 @@ impl CoordinatorService for Handlers {
         check_uploads(&uploads, self.max_message_size).map_err(status)?;
         respond_to_files(
             self.service
-                .files
+                .uploads
                 .begin_uploads(uploads, avoid_nodes, context)
                 .await,
         )
@@ -608,7 +612,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::CommitUploadsRequest>,
     ) -> RpcResult<wire::CommitUploadsResponse> {
         let (context, wire::CommitUploadsRequest { uploads }) = accept(request)?;
-        respond_to_files(self.service.files.commit_uploads(uploads, context).await)
+        respond_to_files(self.service.uploads.commit_uploads(uploads, context).await)
     }
 
     async fn abort_upload(
@@ -616,7 +620,12 @@ impl CoordinatorService for Handlers {
         request: Request<wire::AbortUploadRequest>,
     ) -> RpcResult<wire::AbortUploadResponse> {
         let (context, wire::AbortUploadRequest { file_id, upload_id }) = accept(request)?;
-        respond_or_reject(self.service.files.abort_upload(file_id, upload_id, context).await)
+        respond_or_reject(
+            self.service
+                .uploads
+                .abort_upload(file_id, upload_id, context)
+                .await,
+        )
     }
 
     async fn list_uploads(
@@ -626,8 +635,8 @@ impl CoordinatorService for Handlers {
         let (context, message) = accept(request)?;
         respond(
             self.service
-                .files
-                .list_staged(Stage::Upload, message.converted(), context)
+                .uploads
+                .list_uploads(message.converted(), UploadFilter::default(), context)
                 .await,
         )
     }
@@ -639,8 +648,8 @@ impl CoordinatorService for Handlers {
         let (context, message) = accept(request)?;
         respond(
             self.service
-                .files
-                .list_staged(Stage::Deleted, message.converted(), context)
+                .history
+                .list_deleted(message.converted(), context)
                 .await,
         )
     }
@@ -650,7 +659,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::RestoreFileRequest>,
     ) -> RpcResult<wire::RestoreFileResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(self.service.files.restore_file(message, context).await)
+        respond_or_reject(self.service.uploads.restore_file(message, context).await)
     }
 
     async fn purge_versions(
@@ -658,7 +667,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::PurgeVersionsRequest>,
     ) -> RpcResult<wire::PurgeVersionsResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(self.service.files.purge_versions(message, context).await)
+        respond_or_reject(self.service.history.purge_versions(message, context).await)
     }
 
     async fn compose_file(
@@ -666,7 +675,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ComposeFileRequest>,
     ) -> RpcResult<wire::ComposeFileResponse> {
         let (context, message) = accept(request)?;
-        respond_or_reject(self.service.files.compose_file(message, context).await)
+        respond_or_reject(self.service.uploads.compose_file(message, context).await)
     }
 
     async fn list_folder(
@@ -674,7 +683,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ListFolderRequest>,
     ) -> RpcResult<wire::ListFolderResponse> {
         let (context, message) = accept(request)?;
-        respond(self.service.files.list_folder(message, context).await)
+        respond(self.service.history.list_folder(message, context).await)
     }
 
     async fn get_file_version(
@@ -683,7 +692,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::GetFileInfoResponse> {
         let (context, message) = accept(request)?;
         fit(
-            respond_or_reject(self.service.files.file_version(message, context).await),
+            respond_or_reject(self.service.history.file_version(message, context).await),
             self.max_message_size,
         )
     }
@@ -793,7 +802,7 @@ impl CoordinatorService for Handlers {
     ) -> RpcResult<wire::ChangePolicyResponse> {
         let (context, message) = accept(request)?;
         check_policy_prefix(&message, !message.prefix.is_empty()).map_err(status)?;
-        respond_or_reject(self.service.files.change_policy(message, context).await)
+        respond_or_reject(self.service.policies.change_policy(message, context).await)
     }
 
     async fn remove_policy(
@@ -803,7 +812,7 @@ impl CoordinatorService for Handlers {
         let (context, wire::RemovePolicyRequest { prefix, dry_run }) = accept(request)?;
         let removal = policy_removal(prefix, dry_run);
         check_policy_prefix(&removal, !removal.prefix.is_empty()).map_err(status)?;
-        respond_or_reject(self.service.files.change_policy(removal, context).await)
+        respond_or_reject(self.service.policies.change_policy(removal, context).await)
     }
 
     async fn list_policies(
@@ -811,7 +820,7 @@ impl CoordinatorService for Handlers {
         request: Request<wire::ListPoliciesRequest>,
     ) -> RpcResult<wire::ListPoliciesResponse> {
         let (context, wire::ListPoliciesRequest {}) = accept(request)?;
-        respond(self.service.files.list_policies(context).await)
+        respond(self.service.policies.list_policies(context).await)
     }
 }
 

@@ -19,7 +19,7 @@ async fn backup_contains_all_rows_and_leaves_no_other_files() {
     replica.register_nodes(&["a", "b"]).await;
     replica
         .service
-        .files
+        .uploads
         .register_file(file("f", &["x", "y"]), keyed("k"))
         .await
         .unwrap();
@@ -84,13 +84,13 @@ async fn cleanup_removes_only_expired_requests() {
     let service = &replica.service;
     replica.register_nodes(&["a"]).await;
     service
-        .files
+        .uploads
         .register_file(file("f", &["x"]), keyed("old"))
         .await
         .unwrap();
     replica.advance_clock(Duration::from_secs(25 * 60 * 60));
     service
-        .files
+        .uploads
         .register_file(file("g", &["y"]), keyed("new"))
         .await
         .unwrap();
@@ -112,11 +112,15 @@ async fn cleanup_finishes_release_of_a_large_file() {
     let names: Vec<String> = (0..2_500).map(|n| format!("c{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     service
-        .files
+        .uploads
         .register_file(file("f", &names), plain())
         .await
         .unwrap();
-    service.files.delete_file("f".to_owned(), plain()).await.unwrap();
+    service
+        .catalogue
+        .delete_file("f".to_owned(), plain())
+        .await
+        .unwrap();
     assert_eq!(replica.engine.totals().value.chunks, 1_500);
     let reclaimed = service.cluster.cleanup(plain()).await.unwrap().value;
     assert_eq!(reclaimed.releases, 1);
@@ -155,7 +159,7 @@ async fn large_responses_expire_a_few_at_a_time() {
     for key in 0..20 {
         replica
             .service
-            .files
+            .uploads
             .register_file(file("f", &chunks), keyed(&key.to_string()))
             .await
             .unwrap();

@@ -1,5 +1,6 @@
 //! What all components stand on: the engine and its clock, settings, limits, errors, and the context of a request.
 
+mod batch;
 mod cluster_state;
 pub(crate) mod commands;
 mod deadline;
@@ -16,11 +17,13 @@ mod named;
 mod page;
 mod prefixes;
 mod request;
+mod retention;
 mod rows;
 mod scan;
 mod scope;
 mod searches;
 mod settings;
+mod turns;
 pub(crate) mod validate;
 
 use std::sync::Arc;
@@ -29,11 +32,14 @@ use prometheus::IntCounterVec;
 use zephyrfs_core::Engine;
 use zephyrfs_core::units::{Millis, Timestamp};
 
+use batch::FileSlots;
 use cluster_state::ClusterState;
 use engine::Admission;
 use memory_pressure::MemoryPressure;
 use searches::Searches;
+use turns::Turns;
 
+pub use batch::FileResults;
 pub use commands::Promoted;
 pub use deadline::DEFAULT_TIMEOUT;
 pub use error::{InvalidField, NameRefusal, ServiceError};
@@ -55,6 +61,7 @@ pub(crate) use fingerprint::Fingerprinter;
 pub(crate) use jobs::{Pause, SCAN_INTERVAL};
 pub(crate) use named::of_kind;
 pub(crate) use page::{decode_token, decode_token_pair, encode_token, encode_token_pair};
+pub(crate) use retention::{adopt_retention, batches};
 
 /// Reads and writes through the engine, within deadlines and limits.
 pub(crate) struct Base {
@@ -65,6 +72,9 @@ pub(crate) struct Base {
     pub(crate) cluster_state: ClusterState,
     pub(crate) ids: IdSource,
     pub(crate) memory_pressure: MemoryPressure,
+    /// All writes of files share these two limits.
+    pub(crate) turns: Turns,
+    pub(crate) file_slots: FileSlots,
     /// Number of proposed commands by name and outcome.
     commands: IntCounterVec,
     admission: Admission,
@@ -81,6 +91,8 @@ impl Base {
     ) -> Self {
         Self {
             admission: Admission::new(limits.max_pending_writes),
+            file_slots: FileSlots::new(limits.max_pending_writes),
+            turns: Turns::default(),
             engine,
             limits,
             configured: Arc::new(settings),

@@ -13,7 +13,7 @@ use super::Health;
 use crate::base::{
     ListPage, RequestContext, ServiceError, encode_token, encode_token_pair, inconsistent_state, local_at,
 };
-use crate::files::{FileListQuery, FileSummary};
+use crate::catalogue::{FileListQuery, FileSummary};
 
 /// A page ends with the file that reaches this number of chunks that are loaded. Those of settled files are not.
 const CHUNKS_PER_PAGE: usize = 5_000;
@@ -56,9 +56,9 @@ impl Health {
         let deadline = context.deadline;
         let is_first = query.page.token.is_empty();
         let page = if of_versions {
-            self.files.list_kept_versions(query, context).await?
+            self.history.list_kept_versions(query, context).await?
         } else {
-            let At { index, value: page } = self.files.list_files(query, context).await?;
+            let At { index, value: page } = self.catalogue.list_files(query, context).await?;
             let with_id = |file: FileSummary| {
                 let stored = file.id.clone();
                 (file, stored)

@@ -18,10 +18,11 @@ use tokio::sync::Semaphore;
 
 use crate::access::Access;
 use crate::base::Base;
+use crate::catalogue::Catalogue;
 use crate::copies::Copies;
 use crate::directory::DirectoryKeeper;
 use crate::drains::Drains;
-use crate::files::Files;
+use crate::history::History;
 use crate::keys::Keys;
 use crate::nodes::Nodes;
 use crate::placement::Placer;
@@ -45,7 +46,9 @@ pub struct Health {
     placement: Arc<Placer>,
     copies: Arc<Copies>,
     nodes: Arc<Nodes>,
-    files: Arc<Files>,
+    catalogue: Arc<Catalogue>,
+    history: Arc<History>,
+
     repair: Arc<Repairer>,
     drains: Arc<Drains>,
     directory: Arc<DirectoryKeeper>,
@@ -65,7 +68,9 @@ impl Health {
         placement: &Arc<Placer>,
         copies: &Arc<Copies>,
         nodes: &Arc<Nodes>,
-        files: &Arc<Files>,
+        catalogue: &Arc<Catalogue>,
+        history: &Arc<History>,
+
         repair: &Arc<Repairer>,
         drains: &Arc<Drains>,
         directory: &Arc<DirectoryKeeper>,
@@ -78,7 +83,9 @@ impl Health {
             placement: Arc::clone(placement),
             copies: Arc::clone(copies),
             nodes: Arc::clone(nodes),
-            files: Arc::clone(files),
+            catalogue: Arc::clone(catalogue),
+            history: Arc::clone(history),
+
             repair: Arc::clone(repair),
             drains: Arc::clone(drains),
             directory: Arc::clone(directory),

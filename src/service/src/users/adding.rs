@@ -68,7 +68,7 @@ impl Users {
                 keep_deleted: request.keep_deleted,
                 ..SetPolicyRequest::default()
             };
-            policy = Some(Box::new(self.files.plan_policy(settings, &context).await?));
+            policy = Some(Box::new(self.policies.plan_policy(settings, &context).await?));
         }
 
         // The rules check the name too. Here it spares the operator a question about the folder.
@@ -94,7 +94,10 @@ impl Users {
         let index = self.access.change_user(&user, step, &context).await?;
         // The response has the only copy of the token, so nothing may fail it now.
         if let Some(prefix) = prefix
-            && let Err(error) = self.files.settle_policy(&prefix, index, context.deadline).await
+            && let Err(error) = self
+                .policies
+                .settle_policy(&prefix, index, context.deadline)
+                .await
         {
             tracing::debug!(%error, prefix, "The leader will apply the policy");
         }

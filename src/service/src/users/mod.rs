@@ -15,14 +15,17 @@ use crate::access::Access;
 use crate::base::{
     Base, ListPage, PageQuery, RequestContext, ServiceError, decode_token, encode_token, validate,
 };
-use crate::files::Files;
+use crate::catalogue::Catalogue;
 use crate::monitoring::Monitoring;
+use crate::policies::PolicyKeeper;
 
 /// Users and their credentials.
 pub struct Users {
     base: Arc<Base>,
     access: Arc<Access>,
-    files: Arc<Files>,
+    catalogue: Arc<Catalogue>,
+    policies: Arc<PolicyKeeper>,
+
     monitoring: Arc<Monitoring>,
 }
 
@@ -34,13 +37,17 @@ impl Users {
     pub(crate) fn new(
         base: &Arc<Base>,
         access: &Arc<Access>,
-        files: &Arc<Files>,
+        catalogue: &Arc<Catalogue>,
+        policies: &Arc<PolicyKeeper>,
+
         monitoring: &Arc<Monitoring>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: Arc::clone(base),
             access: Arc::clone(access),
-            files: Arc::clone(files),
+            catalogue: Arc::clone(catalogue),
+            policies: Arc::clone(policies),
+
             monitoring: Arc::clone(monitoring),
         })
     }

@@ -106,7 +106,9 @@ impl Users {
             ..context.clone()
         };
         let folder = Some(folder.to_owned());
-        let deletion = self.files.delete_file_with(id.to_string(), None, folder, context);
+        let deletion = self
+            .catalogue
+            .delete_file_with(id.to_string(), None, folder, context);
         match deletion.await {
             Ok(_) => Ok(true),
             Err(ServiceError::Rejected {

@@ -23,7 +23,7 @@ impl Handler for op::ChangeFiles {
     async fn handle(mut call: Call) -> ApiResult<ChangeFilesResponse> {
         let context = call.write_context()?;
         let body = call.body(Self)?;
-        let results = call.service().files.change_files(body, context).await?;
+        let results = call.service().uploads.change_files(body, context).await?;
         let index_of = |result: &ChangeResult| match &result.outcome {
             Ok(outcome) => Some(outcome.index),
             Err(error) => error.applied_index(),
@@ -46,7 +46,7 @@ impl Handler for op::FindFiles {
     async fn handle(mut call: Call) -> ApiResult<FindFilesResponse> {
         let context = call.read_context()?;
         let body = call.body(Self)?;
-        let found = call.service().files.find_files(body.files, context).await?;
+        let found = call.service().history.find_files(body.files, context).await?;
         let index = found.index();
         let convert = |result: Result<At<FileDetails>, ServiceError>| FoundFile {
             status: status_of(&result),

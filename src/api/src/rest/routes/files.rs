@@ -22,7 +22,7 @@ impl Handler for op::RegisterFile {
         let condition = Condition::of(call.headers())?;
         let body = call.body(Self)?;
         let registration = condition.add_to(FileRegistration::convert(body))?;
-        respond_to_registration(call.service().files.register_file(registration, context).await)
+        respond_to_registration(call.service().uploads.register_file(registration, context).await)
     }
 }
 
@@ -44,7 +44,7 @@ impl Handler for op::RegisterFiles {
             .into_iter()
             .map(|file| condition.add_to(file).map(Ok));
         let files = files.collect::<Result<_, _>>()?;
-        let registered = call.service().files.register_files(files, context).await?;
+        let registered = call.service().uploads.register_files(files, context).await?;
         let index = registered.index();
         let results = registered.results.into_iter().map(file_result).collect();
         Ok(JsonResponse::ok(index, RegisterFilesResponse { results }))
@@ -74,7 +74,7 @@ impl Handler for op::GetFileInfo {
     async fn handle(call: Call) -> ApiResult<GetFileInfoResponse> {
         let file = call.id();
         let context = call.read_context()?;
-        let file = call.service().files.file(file, context).await;
+        let file = call.service().catalogue.file(file, context).await;
         respond_or_reject(file, |file| GetFileInfoResponse {
             message: "File found".to_owned(),
             ..Convert::convert(file)
@@ -90,7 +90,7 @@ impl Handler for op::DeleteFile {
         let condition = Condition::of(call.headers())?;
         let done = call
             .service()
-            .files
+            .catalogue
             .delete_file_with(file, condition.expected_hash(), folder, context)
             .await;
         respond_or_reject(done, |()| Success::new("File deleted"))
@@ -114,10 +114,10 @@ impl Handler for op::ListFiles {
         let query: FileListQuery = call.parse_query()?;
         let context = call.read_context()?;
         if let Some(id) = id {
-            let found = if_found(call.service().files.file(id, context).await);
+            let found = if_found(call.service().catalogue.file(id, context).await);
             return respond(found, |file| dto::list_of(file.map(FileItem::convert)));
         }
-        let result = call.service().files.list_files(query, context).await;
+        let result = call.service().catalogue.list_files(query, context).await;
         respond(result, dto::list_page)
     }
 }

@@ -42,7 +42,7 @@ impl RawHandler for op::ListFolder {
     async fn respond(call: Call) -> Result<Response, ApiError> {
         let request: ListFolderRequest = call.parse_query()?;
         let context = call.read_context()?;
-        let listed = call.service().files.list_folder(request, context).await;
+        let listed = call.service().history.list_folder(request, context).await;
         let response = respond(listed, |page| {
             let mut response = ListFolderResponse::convert(page);
             if prefers_short_seals(call.headers()) {
@@ -96,7 +96,7 @@ impl Handler for op::GetFileVersion {
     async fn handle(call: Call) -> ApiResult<GetFileInfoResponse> {
         let request: GetFileVersionRequest = call.parse_query()?;
         let context = call.read_context()?;
-        let result = call.service().files.file_version(request, context).await;
+        let result = call.service().history.file_version(request, context).await;
         respond_or_reject(result, Convert::convert)
     }
 }

@@ -19,7 +19,11 @@ impl Handler for op::ListEncryptableFiles {
             Stage::Current
         };
         let context = call.read_context()?;
-        let page = call.service().files.list_encryptable(stage, query, context).await;
+        let page = call
+            .service()
+            .uploads
+            .list_encryptable(stage, query, context)
+            .await;
         respond(page, |page| List {
             items: page.items,
             next_page_token: page.next_page_token,
@@ -31,7 +35,7 @@ impl Handler for op::EncryptInPlace {
     async fn handle(mut call: Call) -> ApiResult<Success> {
         let context = call.write_context()?;
         let body = call.body(Self)?;
-        let swapped = call.service().files.encrypt_in_place(body, context).await;
+        let swapped = call.service().uploads.encrypt_in_place(body, context).await;
         respond_or_reject(swapped, |()| Success::new("Content encrypted"))
     }
 }

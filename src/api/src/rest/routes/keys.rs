@@ -38,7 +38,7 @@ impl RawHandler for op::FindFileKeys {
     async fn respond(mut call: Call) -> Result<Response, ApiError> {
         let context = call.read_context()?;
         let body = call.body(Self)?;
-        let At { index, value } = call.service().files.file_keys(body.files, &context).await?;
+        let At { index, value } = call.service().history.file_keys(body.files, &context).await?;
         let results = value.into_iter().map(describe).collect();
         let response = JsonResponse::ok(Some(index), FileKeysResponse { results });
         Ok(([(header::CACHE_CONTROL, "no-store")], response).into_response())

@@ -13,7 +13,7 @@ use crate::rest::response::{ApiResult, respond, respond_or_reject};
 impl Handler for op::ListPolicies {
     async fn handle(call: Call) -> ApiResult<ListPoliciesResponse> {
         let context = call.read_context()?;
-        let result = call.service().files.list_policies(context).await;
+        let result = call.service().policies.list_policies(context).await;
         respond(result, ListPoliciesResponse::convert)
     }
 }
@@ -33,7 +33,7 @@ impl Handler for op::SetPolicy {
         let has_prefix = has_prefix(&call);
         let body = call.body(Self)?;
         check_policy_prefix(&body, has_prefix)?;
-        let changed = call.service().files.change_policy(body, context).await;
+        let changed = call.service().policies.change_policy(body, context).await;
         respond_or_reject(changed, ChangePolicyResponse::convert)
     }
 }
@@ -45,7 +45,7 @@ impl Handler for op::RemovePolicy {
         let removal = policy_removal(prefix.unwrap_or_default(), call.query().flag("dry_run")?);
         check_policy_prefix(&removal, has_prefix)?;
         let context = call.write_context()?;
-        let changed = call.service().files.change_policy(removal, context).await;
+        let changed = call.service().policies.change_policy(removal, context).await;
         respond_or_reject(changed, ChangePolicyResponse::convert)
     }
 }

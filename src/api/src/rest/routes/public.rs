@@ -18,7 +18,7 @@ impl Handler for op::GetPublicFile {
         let chunk = call.query().not_empty("chunk_id")?.unwrap_or_default();
         // It has no parameters for a stale read, which could show a folder that is no longer public.
         let context = call.write_context()?;
-        let At { index, value } = match call.service().files.public_file(file, chunk, &context).await {
+        let At { index, value } = match call.service().catalogue.public_file(file, chunk, &context).await {
             Ok(found) => found,
             Err(error) => return respond_or_reject(Err(error), |access| access),
         };
@@ -37,7 +37,7 @@ impl Handler for op::GetCorsRules {
     async fn handle(call: Call) -> ApiResult<CorsRules> {
         let bucket = call.id();
         let context = call.write_context()?;
-        let rules = call.service().files.cors_rules(&bucket, &context).await;
+        let rules = call.service().catalogue.cors_rules(&bucket, &context).await;
         respond(rules, |rules| CorsRules { rules })
     }
 }

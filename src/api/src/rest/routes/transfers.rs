@@ -6,9 +6,7 @@ use zephyrfs_proto::capability::{CHUNKS_HTTP, REGION, UPLOAD_RATE, ZONE};
 use zephyrfs_proto::coordinator::{
     BeginUploadsResponse, ChunkOnNode, GetFileInfoResponse, IssueTicketsRequest, IssueTicketsResponse,
 };
-use zephyrfs_proto::rest::{
-    BeginCheckedUploadRequest, BeginCheckedUploadResponse, ChunkTickets, FileAccess, NodeRecord,
-};
+use zephyrfs_proto::rest::{BeginCheckedUploadResponse, ChunkTickets, FileAccess, NodeRecord};
 use zephyrfs_service::{At, RequestContext};
 use zephyrfs_tls::ChunkOperation;
 
@@ -30,9 +28,15 @@ impl Handler for op::BeginCheckedUpload {
         let context = call.write_context()?;
         let rights = Rights::of(&call);
         let body = call.body(Self)?;
-        let for_limits = rights.for_read(op::GetUploadLimits::OPERATION, None, &context).await?;
-        let for_tickets = async { optional(rights.for_read(op::IssueTickets::OPERATION, None, &context).await) };
-        let opening = call.service().files.open_write(body, for_limits, for_tickets, context.clone());
+        let for_limits = rights
+            .for_read(op::GetUploadLimits::OPERATION, None, &context)
+            .await?;
+        let for_tickets =
+            async { optional(rights.for_read(op::IssueTickets::OPERATION, None, &context).await) };
+        let opening = call
+            .service()
+            .uploads
+            .open_write(body, for_limits, for_tickets, context.clone());
         let opened = opening.await?;
         let index = match &opened.begun {
             Some(begun) => begun.index(),
@@ -56,7 +60,7 @@ impl Handler for op::GetFileAccess {
         let file = call.id();
         let context = call.read_context()?;
         let rights = Rights::of(&call);
-        let At { index, value } = match call.service().files.file(file, context.clone()).await {
+        let At { index, value } = match call.service().catalogue.file(file, context.clone()).await {
             Ok(found) => found,
             Err(error) => return respond_or_reject(Err(error), |access| access),
         };

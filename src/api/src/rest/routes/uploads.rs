@@ -1,6 +1,5 @@
 //! Routes for uploads, deleted files and compositions.
 
-use zephyrfs_core::id::Stage;
 use zephyrfs_operations as op;
 use zephyrfs_proto::coordinator::{
     BeginUploadsResponse, CommitUploadsResponse, ComposeFileResponse, DeletedFile, FileSource,
@@ -29,7 +28,7 @@ impl Handler for op::GetUploadLimits {
         let context = call.read_context()?;
         respond(
             call.service()
-                .files
+                .uploads
                 .upload_limits(id.unwrap_or_default(), context)
                 .await,
             |limits| limits_of_rest(limits, call.state()),
@@ -50,7 +49,7 @@ impl Handler for op::BeginUploads {
         let uploads = body.uploads;
         Ok(respond_to_files(
             call.service()
-                .files
+                .uploads
                 .begin_uploads(uploads, body.avoid_nodes, context)
                 .await?,
         ))
@@ -63,7 +62,7 @@ impl Handler for op::CommitUploads {
         let body = call.body(Self)?;
         let uploads = body.uploads;
         Ok(respond_to_files(
-            call.service().files.commit_uploads(uploads, context).await?,
+            call.service().uploads.commit_uploads(uploads, context).await?,
         ))
     }
 }
@@ -74,7 +73,7 @@ impl Handler for op::AbortUpload {
         let body = call.body(Self)?;
         let aborted = call
             .service()
-            .files
+            .uploads
             .abort_upload(body.file_id, body.upload_id, context)
             .await;
         respond_or_reject(aborted, |()| Success::new("Upload aborted"))
@@ -86,7 +85,7 @@ impl Handler for op::ListUploads {
         let query: FileListQuery = call.parse_query()?;
         let filter: UploadFilter = call.parse_query()?;
         let context = call.read_context()?;
-        let uploads = call.service().files.list_uploads(query, filter, context).await;
+        let uploads = call.service().uploads.list_uploads(query, filter, context).await;
         respond(uploads, dto::list_page)
     }
 }
@@ -104,11 +103,7 @@ impl Handler for op::ListDeletedFiles {
     async fn handle(call: Call) -> ApiResult<List<DeletedFile>> {
         let query: FileListQuery = call.parse_query()?;
         let context = call.read_context()?;
-        let result = call
-            .service()
-            .files
-            .list_staged(Stage::Deleted, query, context)
-            .await;
+        let result = call.service().history.list_deleted(query, context).await;
         respond(result, dto::list_page)
     }
 }
@@ -117,7 +112,7 @@ impl Handler for op::RestoreFile {
     async fn handle(mut call: Call) -> ApiResult<RestoreFileResponse> {
         let context = call.write_context()?;
         let body = call.body(Self)?;
-        let restored = call.service().files.restore_file(body, context).await;
+        let restored = call.service().uploads.restore_file(body, context).await;
         respond_or_reject(restored, RestoreFileResponse::convert)
     }
 }
@@ -126,7 +121,7 @@ impl Handler for op::PurgeVersions {
     async fn handle(mut call: Call) -> ApiResult<PurgeVersionsResponse> {
         let context = call.write_context()?;
         let body = call.body(Self)?;
-        let purged = call.service().files.purge_versions(body, context).await;
+        let purged = call.service().history.purge_versions(body, context).await;
         respond_or_reject(purged, PurgeVersionsResponse::convert)
     }
 }
@@ -156,7 +151,7 @@ impl Handler for op::ComposeFile {
         let body = call.body(Self)?;
         let composed = call
             .service()
-            .files
+            .uploads
             .compose_with_origin(body, origin.0, context)
             .await;
         respond_or_reject(composed, ComposeFileResponse::convert)

@@ -17,7 +17,7 @@ impl Handler for op::GetVersioning {
     async fn handle(call: Call) -> ApiResult<VersionSettings> {
         let prefix = call.query().one("prefix")?.unwrap_or_default();
         let context = call.read_context()?;
-        let settings = call.service().files.version_settings(prefix, context).await;
+        let settings = call.service().policies.version_settings(prefix, context).await;
         respond(settings, effective_settings)
     }
 }
@@ -41,7 +41,7 @@ impl Handler for op::ListVersions {
     async fn handle(call: Call) -> ApiResult<VersionPage> {
         let query: VersionQuery = call.parse_query()?;
         let context = call.read_context()?;
-        let page = call.service().files.list_versions(query, context).await;
+        let page = call.service().history.list_versions(query, context).await;
         respond(page, VersionPage::convert)
     }
 }
@@ -50,7 +50,7 @@ impl Handler for op::WithdrawVersions {
     async fn handle(mut call: Call) -> ApiResult<WithdrawVersionsResponse> {
         let context = call.write_context()?;
         let body = call.body(Self)?;
-        let withdrawn = call.service().files.withdraw_versions(body, context).await?;
+        let withdrawn = call.service().history.withdraw_versions(body, context).await?;
         let index = withdrawn.index();
         let convert = |result: Result<At<bool>, ServiceError>| WithdrawnVersion {
             status: status_of(&result),
@@ -66,7 +66,7 @@ impl Handler for op::ChangeLock {
     async fn handle(mut call: Call) -> ApiResult<Success> {
         let context = call.write_context()?;
         let body = call.body(Self)?;
-        let changed = call.service().files.change_lock(body, context).await;
+        let changed = call.service().history.change_lock(body, context).await;
         respond_or_reject(changed, |()| Success::new("Lock changed"))
     }
 }

@@ -25,7 +25,7 @@ async fn new_node_receives_chunks_immediately() {
     let replica = Replica::start().await;
     let service = &replica.service;
     let refused = service
-        .files
+        .uploads
         .register_file(file("f", &["c"]), plain())
         .await
         .unwrap_err();
@@ -38,7 +38,7 @@ async fn new_node_receives_chunks_immediately() {
     for (count, id) in (1..).zip(["a", "b", "c", "d"]) {
         replica.register_nodes(&[id]).await;
         let registered = service
-            .files
+            .uploads
             .register_file(file(id, &[id]), plain())
             .await
             .unwrap()
@@ -55,7 +55,7 @@ async fn inactive_and_removed_nodes_receive_no_chunks() {
     let service = &replica.service;
     replica.register_nodes(&["a", "b"]).await;
     service
-        .files
+        .uploads
         .register_file(file("f", &["c"]), plain())
         .await
         .unwrap();
@@ -66,7 +66,7 @@ async fn inactive_and_removed_nodes_receive_no_chunks() {
     };
     service.nodes.unregister_node(removal, plain()).await.unwrap();
     let refused = service
-        .files
+        .uploads
         .register_file(file("g", &["d"]), plain())
         .await
         .unwrap_err();
@@ -82,7 +82,7 @@ async fn inactive_and_removed_nodes_receive_no_chunks() {
     );
     // Repeating the registration of a file needs no space.
     let again = service
-        .files
+        .uploads
         .register_file(file("f", &["c"]), plain())
         .await
         .unwrap()
@@ -122,14 +122,17 @@ async fn reserved_space_is_not_reserved_twice() {
     let mut placed = 0;
     loop {
         let name = format!("c{placed}");
-        let result = service.files.register_file(file(&name, &[&name]), plain()).await;
+        let result = service
+            .uploads
+            .register_file(file(&name, &[&name]), plain())
+            .await;
         if full(&result) {
             break;
         }
         // Repeated registrations reserve no more space than one.
         for _ in 0..20 {
             service
-                .files
+                .uploads
                 .register_file(file(&name, &[&name]), plain())
                 .await
                 .unwrap();
@@ -149,29 +152,29 @@ async fn registration_repeated_with_idempotency_key_returns_same_response() {
         .register_nodes(&ids.iter().map(String::as_str).collect::<Vec<_>>())
         .await;
     let first = service
-        .files
+        .uploads
         .register_file(file("f", &["c", "d"]), keyed("k"))
         .await
         .unwrap();
     service
-        .files
+        .catalogue
         .delete_file("f".to_owned(), keyed("l"))
         .await
         .unwrap();
     let again = service
-        .files
+        .uploads
         .register_file(file("f", &["c", "d"]), keyed("k"))
         .await
         .unwrap();
     assert_eq!(again.value, first.value);
     service
-        .files
+        .catalogue
         .delete_file("f".to_owned(), keyed("l"))
         .await
         .unwrap();
 
     let other = service
-        .files
+        .uploads
         .register_file(file("f", &["c"]), keyed("k"))
         .await
         .unwrap_err();
@@ -190,7 +193,7 @@ async fn chunk_locations_follow_node_reports() {
     let service = &replica.service;
     replica.register_nodes(&["a", "b", "c", "d"]).await;
     service
-        .files
+        .uploads
         .register_file(file("f", &["x"]), plain())
         .await
         .unwrap();
@@ -269,7 +272,7 @@ async fn file_list_is_paged() {
     replica.register_nodes(&["n"]).await;
     for id in ["d", "a", "c", "b", "e"] {
         service
-            .files
+            .uploads
             .register_file(file(id, &[id]), plain())
             .await
             .unwrap();
@@ -278,7 +281,7 @@ async fn file_list_is_paged() {
     let mut token = String::new();
     loop {
         let page = service
-            .files
+            .catalogue
             .list_files(
                 FileListQuery {
                     page: PageQuery { limit: 2, token },
@@ -306,14 +309,14 @@ async fn conflict_names_chunk_position_in_the_request() {
     replica.register_nodes(&["n"]).await;
     service.nodes.heartbeat(beat("n", 1), plain()).await.unwrap();
     service
-        .files
+        .uploads
         .register_file(file("f", &["x"]), plain())
         .await
         .unwrap();
     let mut other = file("g", &["y", "z", "x"]);
     other.chunks[2].hash = "other".to_owned();
     other.chunks.reverse();
-    let error = service.files.register_file(other, plain()).await.unwrap_err();
+    let error = service.uploads.register_file(other, plain()).await.unwrap_err();
     let ServiceError::Conflict { field, .. } = error else {
         panic!("not a conflict: {error:?}");
     };
@@ -369,7 +372,7 @@ async fn upload_gets_another_node_for_one_that_has_just_failed() {
     };
     let begun = replica
         .service
-        .files
+        .uploads
         .begin_uploads(vec![upload], Vec::new(), plain())
         .await;
     let chunks = begun.unwrap().results.remove(0).unwrap().value.chunks;

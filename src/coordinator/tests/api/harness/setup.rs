@@ -28,12 +28,12 @@ impl Replica {
     }
 
     pub(crate) async fn add_file(&self, file: FileRegistration) {
-        self.service.files.register_file(file, plain()).await.unwrap();
+        self.service.uploads.register_file(file, plain()).await.unwrap();
     }
 
     pub(crate) async fn delete_file(&self, id: &str) {
         self.service
-            .files
+            .catalogue
             .delete_file(id.to_owned(), plain())
             .await
             .unwrap();

@@ -120,7 +120,7 @@ async fn inventory_without_changes_is_not_recorded() {
     let context = RequestContext::default;
     replica.register_nodes(&["a", "b"]).await;
     for (id, chunks) in [("f", &["x", "y"][..]), ("g", &["z"])] {
-        let registered = replica.service.files.register_file(file(id, chunks), context());
+        let registered = replica.service.uploads.register_file(file(id, chunks), context());
         registered.await.unwrap();
         for chunk in chunks {
             replica.store(chunk, &["a", "b"]).await;

@@ -505,9 +505,9 @@ async fn silent_nodes_are_forgotten_after_a_month_unless_they_may_have_chunks() 
     let service = &replica.service;
     let mut file = file("f", &["c"]);
     file.owner_node_id = "holder".to_owned();
-    service.files.register_file(file, plain()).await.unwrap();
+    service.uploads.register_file(file, plain()).await.unwrap();
     let holders = service
-        .files
+        .catalogue
         .file("f".to_owned(), plain())
         .await
         .unwrap()

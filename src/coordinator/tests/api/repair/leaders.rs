@@ -141,7 +141,7 @@ async fn counts_follow_changes_and_only_missed_events_cause_a_pass() {
             script.scan_hangs = !misses_events;
             script.discarded_through = if misses_events { u64::MAX } else { 0 };
         });
-        let deleted = replica.service.files.delete_file("f".to_owned(), plain());
+        let deleted = replica.service.catalogue.delete_file("f".to_owned(), plain());
         deleted.await.unwrap();
         assert_eq!(by_copies().await, json!({}));
     }

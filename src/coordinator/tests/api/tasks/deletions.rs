@@ -52,7 +52,7 @@ async fn nodes_with_pending_deletions_receive_no_new_copies() {
     let again = leader
         .replica
         .service
-        .files
+        .uploads
         .register_file(file("g", &names), plain())
         .await
         .unwrap();

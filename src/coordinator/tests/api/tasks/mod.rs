@@ -55,7 +55,7 @@ impl Leader {
             left -= step;
             self.repair().await;
         }
-        Retention::new(Arc::clone(&self.replica.service.files))
+        Retention::new(Arc::clone(&self.replica.service.policies))
             .run(time)
             .await
             .unwrap();

@@ -31,7 +31,7 @@ async fn chunks_stay_on_nodes_that_can_fetch_them_from_each_other() {
     let mut uploaded = file("f", &["x"]);
     uploaded.required_capability = "chunks-http".to_owned();
     let refused = service
-        .files
+        .uploads
         .register_file(uploaded.clone(), plain())
         .await
         .unwrap_err();
@@ -40,7 +40,7 @@ async fn chunks_stay_on_nodes_that_can_fetch_them_from_each_other() {
 
     register_http(&leader, &["a", "b"]).await;
     let placed = service
-        .files
+        .uploads
         .register_file(uploaded, plain())
         .await
         .unwrap()
@@ -80,7 +80,7 @@ async fn stored_chunks_are_confirmed_together() {
     register_http(&leader, &["a", "b", "c", "d"]).await;
     let service = leader.replica.service.clone();
     service
-        .files
+        .uploads
         .register_file(file("f", &["x", "y"]), plain())
         .await
         .unwrap();
@@ -126,7 +126,7 @@ async fn files_are_listed_by_the_start_of_their_ids() {
     let service = leader.replica.service.clone();
     for id in ["a", "a/", "a/1", "a/2", "a/é", "a0", "b", "é/1"] {
         service
-            .files
+            .uploads
             .register_file(file(id, &[id]), plain())
             .await
             .unwrap();
@@ -145,7 +145,7 @@ async fn files_are_listed_by_the_start_of_their_ids() {
         let mut found = Vec::new();
         loop {
             let page = service
-                .files
+                .catalogue
                 .list_files(query.clone(), plain())
                 .await
                 .unwrap()

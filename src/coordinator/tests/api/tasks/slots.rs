@@ -97,7 +97,7 @@ async fn repair_reserves_space_only_for_assigned_tasks() {
     let small = leader
         .replica
         .service
-        .files
+        .uploads
         .register_file(file("small", &["s"]), plain())
         .await;
     let placed = small.unwrap().value.placements;
@@ -118,12 +118,12 @@ async fn copy_task_is_returned_before_deletions() {
     leader.replica.register_nodes(&["a"]).await;
     let service = &leader.replica.service;
     service
-        .files
+        .uploads
         .register_file(large("big", 400), plain())
         .await
         .unwrap();
     service
-        .files
+        .catalogue
         .delete_file("big".to_owned(), plain())
         .await
         .unwrap();
@@ -139,7 +139,7 @@ async fn copy_task_is_returned_before_deletions() {
     assert_eq!(count_tasks(&leader).await, (0, 100));
     // This chunk id sorts after all others.
     service
-        .files
+        .uploads
         .register_file(file("z", &["zz"]), plain())
         .await
         .unwrap();
@@ -170,7 +170,7 @@ async fn two_of_three(leader: &Leader, id: &str, count: usize) {
     let registered = leader
         .replica
         .service
-        .files
+        .uploads
         .register_file(large(id, count), plain());
     let mut held: BTreeMap<NodeId, Vec<HeldChunk>> = BTreeMap::new();
     for placement in registered.await.unwrap().value.placements {
@@ -214,7 +214,7 @@ async fn last_copies_bypass_the_repair_window() {
     let last = leader
         .replica
         .service
-        .files
+        .uploads
         .register_file(large("last", 100), plain());
     for placement in last.await.unwrap().value.placements {
         leader

@@ -167,7 +167,10 @@ async fn idle_watcher_receives_progress() {
     }
     assert_eq!(seen, [2, 2, 2]);
     // A rejected command: its index has no event.
-    let deleted = replica.service.files.delete_file("unknown".to_owned(), plain());
+    let deleted = replica
+        .service
+        .catalogue
+        .delete_file("unknown".to_owned(), plain());
     deleted.await.unwrap_err();
     while watch.next().await.unwrap().unwrap().resume_after.get() < 3 {}
 }

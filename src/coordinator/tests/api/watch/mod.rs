@@ -58,14 +58,14 @@ async fn history(replica: &Replica) -> (u64, u64) {
     replica.register_nodes(&["n1", "n2"]).await;
     let service = &replica.service;
     service
-        .files
+        .uploads
         .register_file(file("f", &["a", "b"]), context())
         .await
         .unwrap();
     replica.store("a", &["n1"]).await;
     replica.expire("n2").await;
     let last = service
-        .files
+        .catalogue
         .delete_file("f".to_owned(), context())
         .await
         .unwrap();

@@ -4,6 +4,7 @@
 //! [`ServiceError::Invalid`]; an exceeded limit is [`ServiceError::TooLarge`]. Only values that were validated here
 //! reach the engine.
 
+mod files;
 mod number;
 mod page;
 mod text;
@@ -15,6 +16,7 @@ use zephyrfs_core::id::NodeId;
 use super::error::{InvalidField, ServiceError};
 use super::limits::Limits;
 
+pub(crate) use files::{batch_key, copies, file_count, id_of_version, staged_id};
 pub(crate) use number::{byte_size, count_or_all, not_negative, percent};
 pub(crate) use page::page_size;
 pub(crate) use text::{free_text, id, optional_id, plain_text, quoted};
