@@ -87,6 +87,14 @@ def test_quota_refuses_a_file_before_its_body(network, bucket, url):
     assert requests.put(url, iter([bytes(2 * MIB)])).status_code == 413
 
 
+def test_quota_refuses_a_small_body_as_too_large(network, bucket, url):
+    network.command("policy", "set", f"{bucket}/", "--quota=1000B")
+    refused = requests.put(url, bytes(1001))
+    assert refused.status_code == 413
+    assert "allow only 1000 bytes" in refused.text
+    assert requests.put(url, bytes(1000)).ok
+
+
 def test_damage_breaks_the_connection(network, gateway, url):
     requests.put(url, os.urandom(4 * MIB + 777))
     for path in network.root.glob("store-*/chunks/*/*"):

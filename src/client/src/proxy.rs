@@ -31,6 +31,7 @@ pub use crate::get::layout::Layout;
 use crate::get::reader::{ChunkOwner, Reader};
 pub use crate::get::to_stream::VerifiedBytes;
 pub use crate::put::chunker::{MAX_BODY_FILE, Schedule};
+pub use crate::put::opening::check_body_size;
 pub use crate::put::renewal::renewal_interval;
 pub use crate::put::stream::{
     Condition, Ending, Product, Segment, StoredStream, StreamSource, StreamTarget, StreamWriter,

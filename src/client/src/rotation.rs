@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use tokio::sync::Semaphore;
 use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_cipher::{EncryptionKey, key_id_of};
-use zephyrfs_proto::coordinator::FileRecord;
+use zephyrfs_proto::coordinator::{FileRecord, UploadLimits};
 use zephyrfs_runtime::panics::blocking;
 
 use crate::catalog::key_usage::{KeyUse, visit_current};
@@ -24,7 +24,7 @@ use crate::put::options::StoreOptions;
 use crate::put::parts::Parts;
 use crate::put::source::Source;
 use crate::put::stream::{Condition, Ending};
-use crate::put::writer::Writer;
+use crate::put::writer::{Writer, for_content};
 use crate::report::{Outcome, Report};
 use crate::transfer::files::Files;
 
@@ -59,8 +59,10 @@ impl Files {
         let for_reading = self.clone().with_unencrypted(options.include_plain);
         // Only the writer reports progress.
         let for_reading = for_reading.with_progress(|_, _| {});
+        let writer = Writer::new(self, &StoreOptions::default())?;
         let rotation = Rotation {
-            writer: Writer::new(self, &StoreOptions::default(), None).await?,
+            limits: for_content(writer.fetch_limits(None).await?, true),
+            writer,
             reader: Reader::new(&for_reading, ChunkOwner::CurrentFile),
             key,
             options,
@@ -102,6 +104,8 @@ impl Files {
 /// One call.
 struct Rotation<'r> {
     writer: Writer,
+    /// With the size of a chunk in bytes of content.
+    limits: UploadLimits,
     reader: Reader,
     /// The new key.
     key: &'r EncryptionKey,
@@ -165,7 +169,7 @@ impl Rotation<'_> {
         if digests.is_some() {
             metadata.remove(DIGESTS);
         }
-        let limits = &self.writer.limits();
+        let limits = &self.limits;
         // With the same chunk size, the next `put` of the local file finds it unchanged.
         let largest_chunk = layout.stored_chunks().map(|(_, size)| size).max().unwrap_or(0);
         let chunk_size = content_size(old_key, largest_chunk).min(limits.max_chunk_size.unsigned_abs());

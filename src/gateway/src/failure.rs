@@ -244,6 +244,11 @@ impl From<ForeignHost> for Failure {
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Self {
         match error {
+            ClientError::FileRefused {
+                status: StatusCode::PAYLOAD_TOO_LARGE,
+                reason,
+                ..
+            } => Code::EntityTooLarge.with(reason),
             ClientError::Rejected {
                 status,
                 reason,

@@ -25,7 +25,7 @@ use crate::put::chunker::{Chunker, Schedule};
 use crate::put::content::HashedFile;
 use crate::put::options::StoreOptions;
 use crate::put::stream::{Condition, Ending, Segment, StreamSource, StreamWriter};
-use crate::put::writer::{Origin, Writer};
+use crate::put::writer::{Origin, Writer, for_content};
 use crate::report::Outcome;
 use crate::transfer::Transfer;
 use crate::transfer::files::Files;
@@ -170,7 +170,7 @@ impl<'r> Reencryption<'r> {
             chunk_size: Some(largest_chunk.max(1)),
             ..StoreOptions::default()
         };
-        let writer = Writer::before_limits(&self.files, &options)?;
+        let writer = Writer::new(&self.files, &options)?;
         writer.fetch_keys(&[id]).await?;
         if writer.key_of(id).is_some() || writer.renew_key(id, None).await? {
             return Ok(writer);
@@ -197,9 +197,9 @@ impl<'r> Reencryption<'r> {
         writer.current_hash.clone_from(&change.replaces);
         writer.origin = origin.map(Box::new);
         if original.layout.chunks.len() > 1 {
-            writer.check(id, rules).await?;
+            let limits = writer.check(id, rules).await?;
             // The operator may have lowered the limit since the original was stored.
-            let max_chunk_size = writer.limits().max_chunk_size.unsigned_abs();
+            let max_chunk_size = for_content(limits, true).max_chunk_size.unsigned_abs();
             writer.options.chunk_size = writer.options.chunk_size.min(Some(max_chunk_size));
         }
 
@@ -261,7 +261,7 @@ impl<'r> Reencryption<'r> {
         let Some(key) = writer.transfer.key_to_read(target, hash).await? else {
             return Ok(false);
         };
-        let mut chunker = Chunker::new(Schedule::Pipe, writer.options.chunk_size, &writer.limits());
+        let mut chunker = Chunker::unlimited(Schedule::Pipe, writer.options.chunk_size);
         let mut content = self.read(&original, Ending::default());
         let mut chunks = Vec::new();
         while content.segments.remaining > 0 {

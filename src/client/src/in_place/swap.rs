@@ -44,16 +44,20 @@ pub(super) struct Swapper {
     transfer: Transfer,
     reader: Reader,
     pub(super) writer: Writer,
+    /// Bytes of content.
+    max_chunk_size: u64,
     free_mib: Semaphore,
 }
 
 impl Swapper {
     pub(super) async fn new(files: &Files) -> Result<Self, ClientError> {
         let silent = files.clone().with_encryption(Vec::new()).with_progress(|_, _| {});
-        let mut writer = Writer::new(&silent, &StoreOptions::default(), None).await?;
+        let mut writer = Writer::new(&silent, &StoreOptions::default())?;
+        let limits = writer.fetch_limits(None).await?;
         writer.is_in_place = true;
         Ok(Self {
             writer,
+            max_chunk_size: for_content(limits, true).max_chunk_size.unsigned_abs(),
             transfer: Transfer::new(files),
             reader: Reader::new(&silent, ChunkOwner::EarlierVersion),
             free_mib: Semaphore::new(MIB_AT_ONCE as usize),
@@ -123,11 +127,8 @@ impl Swapper {
         part: &str,
     ) -> Result<(), ClientError> {
         let layout = Layout::with_key(file.clone(), true, task.old_key.as_ref())?;
-        let max_chunk_size = for_content(self.writer.stored_limits(), true)
-            .max_chunk_size
-            .unsigned_abs();
         let sizes = layout.chunks.iter().map(|chunk| chunk.size);
-        let mut segments = segments_of(sizes, max_chunk_size).into_iter().peekable();
+        let mut segments = segments_of(sizes, self.max_chunk_size).into_iter().peekable();
         let mut content = Segments::of(&self.reader, Arc::new(layout), None);
         while let Some(sizes) = segments.next() {
             let size = sizes.iter().sum();

@@ -123,6 +123,19 @@ impl Chunker {
         }
     }
 
+    /// Returns a chunker for content that is cut before the coordinator is asked.
+    pub(crate) const fn unlimited(schedule: Schedule, chosen: Option<u64>) -> Self {
+        Self {
+            schedule,
+            chosen,
+            max_chunk_size: MAX_CHUNK,
+            max_chunks: u64::MAX,
+            density: 1,
+            bytes: 0,
+            chunks: 0,
+        }
+    }
+
     /// Returns the chunker of a file whose length is known.
     ///
     /// # Errors

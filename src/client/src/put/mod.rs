@@ -4,7 +4,7 @@ pub(crate) mod chunker;
 pub(crate) mod content;
 mod deliveries;
 pub(crate) mod keys;
-mod opening;
+pub(crate) mod opening;
 pub(crate) mod options;
 pub(crate) mod parts;
 pub(crate) mod renewal;

@@ -11,6 +11,7 @@ use zephyrfs_proto::coordinator::{ComposeFileRequest, ComposeFileResponse, FileS
 use zephyrfs_runtime::panics::blocking;
 
 use super::content::HashedFile;
+use super::opening::Draft;
 use super::renewal::Renewal;
 use super::requests::{describe_chunks, only};
 use super::retry::RETRY_DELAY;
@@ -56,7 +57,8 @@ pub(crate) struct Parts<'w> {
     file_id: &'w str,
     /// In the order of the stream.
     parts: Vec<Part>,
-    renewal: Renewal,
+    /// `None` until the first part is begun.
+    renewal: Option<Renewal>,
 }
 
 impl<'w> Parts<'w> {
@@ -65,7 +67,7 @@ impl<'w> Parts<'w> {
             writer,
             file_id,
             parts: Vec::new(),
-            renewal: Renewal::new(&writer.limits()),
+            renewal: None,
         }
     }
 
@@ -76,6 +78,10 @@ impl<'w> Parts<'w> {
 
     /// Waits for `work`, and keeps the parts from expiring meanwhile.
     pub(crate) async fn keep_alive<T>(&mut self, work: impl Future<Output = T>) -> Result<T, ClientError> {
+        let work = Box::pin(work);
+        let Some(renewal) = &mut self.renewal else {
+            return Ok(work.await);
+        };
         let writer = self.writer;
         let file_id = self.file_id;
         let parts = &self.parts;
@@ -90,7 +96,7 @@ impl<'w> Parts<'w> {
             }
             Ok(())
         };
-        self.renewal.during(Box::pin(work), renew).await
+        renewal.during(work, renew).await
     }
 
     /// Adds a segment that is not the last one.
@@ -107,6 +113,7 @@ impl<'w> Parts<'w> {
             ..join_request(self.writer, self.file_id, &self.parts[first_joined..])
         };
         let upload = self.begin(segment).await?;
+        self.renewal.get_or_insert_with(|| Renewal::new(&upload.limits));
         let new_chunks = upload.file.chunks.to_vec();
         self.join(upload, request, false).await?;
 
@@ -165,12 +172,13 @@ impl<'w> Parts<'w> {
     }
 
     async fn begin(&self, segment: HashedFile) -> Result<Upload<'w>, ClientError> {
-        let mut upload = Upload::new(self.writer, segment);
-        // Two streams may have equal segments, and the first one to join its segment would end the upload of the other.
-        upload.set_apart();
-        upload.ask_for_vouchers();
-        upload.begin().await?;
-        Ok(upload)
+        let draft = Draft {
+            // Two streams may have equal segments, and the first one to join its segment would end the upload of the other.
+            nonce: Some(self.writer.random_name()),
+            wants_vouchers: true,
+            ..Draft::new(segment)
+        };
+        Ok(self.writer.begin(draft).await?)
     }
 
     /// Uploads a segment, and sends the request with it as the last source. This takes the place of the upload's commit.
@@ -235,9 +243,11 @@ impl<'w> Parts<'w> {
                     last_segment.key.clone(),
                 ))
                 .await??;
-            let mut upload = Upload::new(self.writer, segment);
-            upload.set_apart();
-            upload.begin().await?;
+            let draft = Draft {
+                nonce: Some(self.writer.random_name()),
+                ..Draft::new(segment)
+            };
+            let mut upload = self.writer.begin(draft).await?;
             let sent = self.keep_alive(upload.send()).await;
             // The part has the same chunk, so the new copies stay.
             upload.abort().await;

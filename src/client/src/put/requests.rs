@@ -80,8 +80,9 @@ pub(crate) fn only<T>(mut results: Vec<Result<T, ClientError>>) -> Result<T, Cli
 impl Writer {
     /// Returns the number of files at the start of a list that fit in one request; at least one.
     pub(crate) fn fitting<'f>(&self, files: impl Iterator<Item = &'f HashedFile>) -> usize {
-        let max_files = self.limits().max_files.unsigned_abs() as usize;
-        let max_chunks = self.limits().max_chunks.unsigned_abs() as usize;
+        let Some(limits) = self.limits() else { return 1 };
+        let max_files = limits.max_files.unsigned_abs() as usize;
+        let max_chunks = limits.max_chunks.unsigned_abs() as usize;
         let max_bytes = REQUEST_BYTES.min(max_chunks.saturating_mul(CHUNK_BYTES));
         let mut bytes = 0;
         let mut count = 0;

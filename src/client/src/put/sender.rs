@@ -38,7 +38,7 @@ const SLOW_FACTOR: u32 = 3;
 const MIN_SLOW_TIME: Duration = Duration::from_secs(3);
 
 /// The nodes for the chunks of a file, as the coordinator has chosen them.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) upload_id: String,
     /// The coordinator has recorded nothing, so the commit has to repeat the begin.

@@ -10,16 +10,17 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use zephyrfs_api_client::{ClientError, SpoolError};
 use zephyrfs_cipher::{EncryptionKey, FRAME};
-use zephyrfs_proto::coordinator::{FileAttributes, NewVersion, UploadLimits, WriteRules};
+use zephyrfs_proto::coordinator::{FileAttributes, NewVersion, WriteRules};
 use zephyrfs_runtime::panics::blocking;
 
 use super::chunker::{Chunker, Schedule};
 use super::content::HashedFile;
 use super::keys::{WriterKeys, is_same_key};
+use super::opening::max_body_size;
 use super::options::StoreOptions;
 use super::parts::Parts;
 use super::source::Source;
-use super::writer::{Writer, chosen_chunk_size};
+use super::writer::Writer;
 use crate::content::boundaries::{Boundaries, CONTENT_DEFINED_SIZES};
 use crate::content::budget::{Budget, SEGMENT_IN_MEMORY};
 use crate::content::chunking::ChunkFormat;
@@ -134,6 +135,8 @@ pub struct StreamTarget {
     pub id: String,
     /// The kind, the mode and the time, if they are known.
     pub attributes: Option<FileAttributes>,
+    /// The length of the content, if its sender has announced it.
+    pub size: Option<u64>,
     /// The rules of the interface.
     pub rules: WriteRules,
     /// The same as in the [`Ending`].
@@ -175,11 +178,12 @@ impl StreamWriter {
             // The entry of a folder has no content to protect.
             files = files.with_encryption(Vec::new());
         }
-        let mut writer = Writer::before_limits(&files, &StoreOptions::default())?;
+        let mut writer = Writer::new(&files, &StoreOptions::default())?;
         if is_folder {
             writer.keys = WriterKeys::Fixed(None);
         }
         writer.rules = Some(target.rules);
+        writer.declared_size = target.size;
         writer.current_hash = target.condition.into_field();
         Ok(Self {
             writer,
@@ -202,19 +206,14 @@ impl StreamWriter {
         self.writer.key_of(&self.id)
     }
 
-    /// Has the coordinator apply the rules and the condition now. Without this, the first segment is read before, and must be the
-    /// only one.
+    /// Has the coordinator apply the rules and the condition now, and returns the size that the file may have. Without this, the
+    /// first segment is read before, and must be the only one.
     ///
     /// # Errors
     /// The refusal, or the error of the request.
-    pub async fn check(&self) -> Result<(), ClientError> {
+    pub async fn open(&self) -> Result<u64, ClientError> {
         let rules = self.writer.rules.clone().unwrap_or_default();
-        self.writer.check(&self.id, rules).await
-    }
-
-    /// Returns the limits for this file, with its quota. They are generous until the coordinator has been asked.
-    pub fn limits(&self) -> UploadLimits {
-        self.writer.limits()
+        Ok(max_body_size(&self.writer.check(&self.id, rules).await?))
     }
 
     /// Stores all that a source yields. Calls `on_durable` with the size of each segment that the nodes have.
@@ -271,13 +270,7 @@ impl StreamWriter {
         schedule: Schedule,
         ready: mpsc::Sender<Result<HashedSegment, S::Error>>,
     ) {
-        let writer = &self.writer;
-        let chosen = chosen_chunk_size(
-            writer.options.chunk_size,
-            writer.stored_limits(),
-            writer.keys.has_any(),
-        );
-        let mut chunker = Chunker::new(schedule, chosen, &self.limits());
+        let mut chunker = self.writer.chunker(schedule);
         let mut stream_hasher = Box::<blake3::Hasher>::default();
         let mut open_chunk = Vec::new();
         while let Ok(slot) = ready.reserve().await {
@@ -426,9 +419,7 @@ impl StreamWriter {
             // The key was renewed after this segment had been hashed.
             let key = self.key();
             if !is_same_key(file.key.as_ref(), key.as_ref()) {
-                let chunk_size = segment
-                    .chunk_size
-                    .min(self.limits().max_chunk_size.unsigned_abs());
+                let chunk_size = segment.chunk_size.min(self.writer.largest_chunk());
                 file = file.read_again(chunk_size, key).await?;
             }
             let sent = match segment.ending.clone() {

@@ -1,19 +1,19 @@
-//! The life of one upload: it is begun, sent, renewed meanwhile, and then committed or aborted.
+//! The life of one upload: after its [begin](super::opening), it is sent, renewed meanwhile, and then committed or aborted.
 //!
 //! An upload is a whole local file, or one segment of a stream.
 
 use std::collections::{BTreeSet, HashSet};
 use std::convert::Infallible;
 use std::future::pending;
-use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use zephyrfs_api_client::ClientError;
-use zephyrfs_proto::coordinator::{DeferredBegin, NewUpload, UploadCommit};
+use zephyrfs_proto::coordinator::{DeferredBegin, NewUpload, UploadCommit, UploadLimits};
 use zephyrfs_tls::Voucher;
 
 use super::content::HashedFile;
+use super::opening::Draft;
 use super::renewal::Renewal;
 use super::requests::{Commit, only};
 use super::retry::{self, RETRY_DELAY, Retry, ShortRound};
@@ -30,11 +30,12 @@ const MAX_RESTARTS: usize = 5;
 /// A file on its way to the nodes.
 pub(crate) struct Upload<'w> {
     pub(crate) writer: &'w Writer,
+    /// With its key, which the coordinator has accepted.
     pub(crate) file: HashedFile,
-    /// Empty until the upload is begun.
     pub(crate) plan: Plan,
-    /// The stored file has this content and is healthy, so the nodes need not check their copies.
-    pub(crate) trusts_copies: bool,
+    pub(super) limits: UploadLimits,
+    /// As in the [`Draft`].
+    trusts_copies: bool,
     /// Sets this upload apart from equal ones.
     nonce: Option<String>,
     receipts: Receipts,
@@ -43,20 +44,23 @@ pub(crate) struct Upload<'w> {
 }
 
 impl<'w> Upload<'w> {
-    pub(crate) fn new(writer: &'w Writer, file: HashedFile) -> Self {
+    pub(super) fn new(writer: &'w Writer, draft: Draft, plan: Plan, limits: UploadLimits) -> Self {
+        let copies: usize = plan.chunks.iter().map(|chunk| chunk.assigned.len()).sum();
+        let takes_vouchers = draft.wants_vouchers && copies <= Voucher::MAX_PER_COMMIT;
         Self {
             writer,
-            file,
-            plan: Plan::default(),
-            trusts_copies: false,
-            nonce: None,
+            file: draft.file,
+            plan,
+            limits,
+            trusts_copies: draft.trusts_copies,
+            nonce: draft.nonce,
             receipts: Receipts::default(),
-            vouchers: None,
+            vouchers: takes_vouchers.then(Mutex::default),
         }
     }
 
     /// Makes this an upload of its own, which no equal one can end, and no later call can resume.
-    pub(crate) fn set_apart(&mut self) {
+    fn set_apart(&mut self) {
         if self.nonce.is_none() {
             self.nonce = Some(self.writer.random_name());
         }
@@ -65,11 +69,6 @@ impl<'w> Upload<'w> {
     /// Returns the nodes' receipts for the chunks, in their order.
     pub(crate) fn receipts(&self) -> Vec<String> {
         self.receipts.in_order()
-    }
-
-    /// Lets the commit carry the nodes' reports. That saves work if the commit follows the transfer at once.
-    pub(crate) fn ask_for_vouchers(&mut self) {
-        self.vouchers = Some(Mutex::default());
     }
 
     /// Returns the vouchers for the commit.
@@ -84,38 +83,6 @@ impl<'w> Upload<'w> {
 
     fn description(&self) -> NewUpload {
         self.writer.describe(&self.file, self.nonce.as_deref())
-    }
-
-    /// Begins uploads of one writer with a single request. Returns a result for each of them.
-    pub(crate) async fn begin_all(writer: &Writer, uploads: &mut [Self]) -> Vec<Result<(), ClientError>> {
-        let descriptions: Vec<_> = uploads.iter().map(Self::description).collect();
-        let plans = writer
-            .request_plans(&descriptions, &writer.suspected_nodes())
-            .await;
-        let mut results = Vec::new();
-        for (upload, plan) in uploads.iter_mut().zip(plans) {
-            results.push(plan.map(|plan| upload.plan = plan));
-        }
-        results
-    }
-
-    /// Begins an upload by itself. If it has asked for vouchers, the coordinator may defer that until the commit.
-    pub(crate) async fn begin(&mut self) -> Result<(), ClientError> {
-        let writer = self.writer;
-        let may_defer = self.vouchers.is_some() && !writer.forwards.load(Ordering::Relaxed);
-        let knew_limits = writer.knows_limits();
-        let mut plan = writer.request_first_plan(self.description(), may_defer).await;
-        let max_chunk_size = writer.limits().max_chunk_size.unsigned_abs();
-        if plan.is_err() && !knew_limits && self.file.size > max_chunk_size {
-            self.file = self.file.cut_again(max_chunk_size).await?;
-            plan = writer.request_first_plan(self.description(), may_defer).await;
-        }
-        self.plan = plan?;
-        let copies: usize = self.plan.chunks.iter().map(|chunk| chunk.assigned.len()).sum();
-        if copies > Voucher::MAX_PER_COMMIT {
-            self.vouchers = None;
-        }
-        Ok(())
     }
 
     /// Returns what the commit has to repeat of the begin.
@@ -248,7 +215,7 @@ impl<'w> Upload<'w> {
             is_last_resort,
         };
         // Each round follows a new plan, which has renewed the upload. So the end of a round may cancel a renewal.
-        let mut renewal = Renewal::new(&self.writer.limits());
+        let mut renewal = Renewal::new(&self.limits);
         let renewing = renewal.during(pending::<Infallible>(), || self.renew());
         tokio::select! {
             biased;
@@ -321,7 +288,7 @@ impl<'w> Upload<'w> {
 
     /// Ends the upload, if it was recorded. Its chunks become garbage, which a prompt retry can still use.
     pub(crate) async fn abort(&self) {
-        if !self.plan.upload_id.is_empty() && !self.plan.is_deferred {
+        if !self.plan.is_deferred {
             self.writer
                 .request_abort(&self.file.id, &self.plan.upload_id)
                 .await;

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use zephyrfs_api_client::{ClientError, IdempotencyKey};
 use zephyrfs_proto::coordinator::{UploadLimits, WriteRules};
 
+use super::chunker::{Chunker, Schedule};
 use super::deliveries::Deliveries;
 use super::keys::WriterKeys;
 use super::options::StoreOptions;
@@ -40,6 +41,8 @@ pub(crate) struct Writer {
     pub(crate) rules: Option<WriteRules>,
     /// The hash that the file must have when the write begins. Empty if it must not exist.
     pub(crate) current_hash: Option<String>,
+    /// The size that the caller of a proxy has announced. The opening refuses it if the limits do not allow it.
+    pub(super) declared_size: Option<u64>,
     /// The content takes the place of stored content, so no quota applies. Only operators may say so.
     pub(crate) is_in_place: bool,
     /// Only for the writer of one stream.
@@ -57,24 +60,8 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Checks the options against the cluster. With an id, the limits include the quota of that file.
-    pub(crate) async fn new(
-        files: &Files,
-        options: &StoreOptions,
-        id: Option<&str>,
-    ) -> Result<Self, ClientError> {
-        let writer = Self::before_limits(files, options)?;
-        writer.fetch_limits(id).await?;
-        Ok(writer)
-    }
-
-    /// With an id, the limits include the quota of that file.
-    pub(crate) async fn fetch_limits(&self, id: Option<&str>) -> Result<(), ClientError> {
-        self.learn_limits(self.transfer.api.upload_limits(id).await?)
-    }
-
-    /// Returns a writer for one file, which gets the limits with its first request about that.
-    pub(crate) fn before_limits(files: &Files, options: &StoreOptions) -> Result<Self, ClientError> {
+    /// Returns a writer that [fetches the limits](Self::fetch_limits), or gets them when it [opens](super::opening) its only file.
+    pub(crate) fn new(files: &Files, options: &StoreOptions) -> Result<Self, ClientError> {
         Self::check_options(options)?;
         let transfer = Transfer::new(files);
         let key = transfer.files.keys.for_writing();
@@ -88,6 +75,7 @@ impl Writer {
             compares_keys,
             rules: None,
             current_hash: None,
+            declared_size: None,
             is_in_place: false,
             origin: None,
             limits: OnceLock::new(),
@@ -99,33 +87,41 @@ impl Writer {
         })
     }
 
-    /// Takes the limits of a response, unless it has some already.
-    pub(super) fn learn_limits(&self, limits: UploadLimits) -> Result<(), ClientError> {
+    /// Asks for the limits. With an id, they include the quota of that file.
+    pub(crate) async fn fetch_limits(&self, id: Option<&str>) -> Result<UploadLimits, ClientError> {
+        self.learn_limits(self.transfer.api.upload_limits(id).await?)
+    }
+
+    /// Takes the limits of a response, unless it has some already. Returns those that it has then.
+    pub(super) fn learn_limits(&self, limits: UploadLimits) -> Result<UploadLimits, ClientError> {
         let limits = supported(limits)?;
-        self.limits.get_or_init(|| limits);
-        Ok(())
+        Ok(*self.limits.get_or_init(|| limits))
     }
 
-    pub(crate) fn knows_limits(&self) -> bool {
-        self.limits.get().is_some()
+    /// Returns `None` until the coordinator has sent the limits. Small content is hashed before that.
+    pub(crate) fn limits(&self) -> Option<UploadLimits> {
+        self.limits.get().copied()
     }
 
-    /// Returns the limits. Until the coordinator has sent them, they permit any small file.
-    pub(crate) fn limits(&self) -> UploadLimits {
-        for_content(self.stored_limits(), self.keys.has_any())
+    /// Returns the most content that a chunk may have. Without limits, only the format bounds it.
+    pub(super) fn largest_chunk(&self) -> u64 {
+        let stored = self
+            .limits()
+            .map_or(MAX_CHUNK, |limits| limits.max_chunk_size.unsigned_abs());
+        largest_content(stored, self.keys.has_any())
     }
 
-    /// Like [`Self::limits`], with the stored size of a chunk.
-    pub(crate) fn stored_limits(&self) -> UploadLimits {
-        self.limits.get().copied().unwrap_or_else(|| UploadLimits {
-            max_file_size: i64::MAX,
-            max_chunk_size: MAX_CHUNK.cast_signed(),
-            max_chunks: i32::MAX.into(),
-            max_files: 1,
-            max_file_id_length: i64::MAX,
-            timeout_seconds: i32::MAX.into(),
-            ..UploadLimits::default()
-        })
+    /// Returns the chunker of a stream.
+    pub(crate) fn chunker(&self, schedule: Schedule) -> Chunker {
+        let chosen = self.options.chunk_size;
+        let is_encrypted = self.keys.has_any();
+        match self.limits() {
+            Some(limits) => {
+                let chosen = chosen_chunk_size(chosen, limits, is_encrypted);
+                Chunker::new(schedule, chosen, &for_content(limits, is_encrypted))
+            }
+            None => Chunker::unlimited(schedule, chosen.map(|size| size.min(self.largest_chunk()))),
+        }
     }
 
     /// Returns the rules that the options ask for, with these for names.
@@ -213,13 +209,19 @@ fn supported(limits: UploadLimits) -> Result<UploadLimits, ClientError> {
     Ok(limits)
 }
 
-/// Gives the size of a chunk in bytes of content, which is less than the stored size if that is encrypted.
-pub(crate) fn for_content(mut limits: UploadLimits, is_encrypted: bool) -> UploadLimits {
-    let mut largest = limits.max_chunk_size.unsigned_abs().min(MAX_CHUNK);
+/// Returns the bytes of content in a chunk of the largest stored size. They are fewer if the content is encrypted.
+fn largest_content(max_stored_size: u64, is_encrypted: bool) -> u64 {
+    let largest = max_stored_size.min(MAX_CHUNK);
     if is_encrypted {
-        largest = zephyrfs_cipher::content_size(largest);
+        zephyrfs_cipher::content_size(largest)
+    } else {
+        largest
     }
-    limits.max_chunk_size = largest.cast_signed();
+}
+
+/// Gives the size of a chunk in bytes of content.
+pub(crate) fn for_content(mut limits: UploadLimits, is_encrypted: bool) -> UploadLimits {
+    limits.max_chunk_size = largest_content(limits.max_chunk_size.unsigned_abs(), is_encrypted).cast_signed();
     limits
 }
 

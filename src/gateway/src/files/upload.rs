@@ -3,9 +3,10 @@
 use zephyrfs_client::ClientError;
 use zephyrfs_client::proxy::{
     Budget, Condition, Ending, MAX_BODY_FILE, Product, Schedule, Segment, StreamSource, StreamTarget,
+    check_body_size,
 };
 use zephyrfs_client::{EncryptionKey, Outcome};
-use zephyrfs_proto::coordinator::{FileAttributes, UploadLimits, WriteRules};
+use zephyrfs_proto::coordinator::{FileAttributes, WriteRules};
 use zephyrfs_runtime::UtcTime;
 use zephyrfs_runtime::panics::isolate;
 
@@ -80,19 +81,6 @@ struct BodySource {
     digests: Option<Digests>,
 }
 
-fn max_size(limits: &UploadLimits) -> u64 {
-    limits.max_file_size.unsigned_abs().min(MAX_BODY_FILE)
-}
-
-fn check_size(size: u64, max: u64) -> Result<()> {
-    if size > max {
-        return Code::EntityTooLarge.fail(format!(
-            "its quota or the limits allow only {max} bytes for this file"
-        ));
-    }
-    Ok(())
-}
-
 impl StreamSource for BodySource {
     type Error = Failure;
 
@@ -102,7 +90,8 @@ impl StreamSource for BodySource {
 
     async fn next_segment(&mut self, size: u64) -> Result<Segment> {
         let (content, digests) = self.incoming.take(size, &self.budget).await?;
-        check_size(self.incoming.size, self.max_size)?;
+        // A body need not declare its size.
+        check_body_size(self.incoming.size, self.max_size)?;
         let Some(digests) = digests else {
             return Ok(Segment {
                 content,
@@ -145,8 +134,7 @@ impl CallerFiles {
             ..StreamTarget::default()
         };
         let writer = self.caller.writer(target, &self.gateway.budgets.content)?;
-        self.look_up(Box::pin(writer.check())).await?;
-        Ok(max_size(&writer.limits()))
+        self.look_up(Box::pin(writer.open())).await
     }
 
     /// Stores a file or a part. An empty file whose id ends with a slash is a folder.
@@ -177,6 +165,7 @@ impl CallerFiles {
         let target = StreamTarget {
             id,
             attributes: attributes.or(of_new_folder),
+            size: declared_size,
             rules,
             condition: ending.condition.clone(),
         };
@@ -186,25 +175,22 @@ impl CallerFiles {
         }
 
         // A body that has arrived is checked by the request that begins its upload.
-        if !incoming.arrives_at_once(budget).await {
-            writer.check().await.map_err(Failure::of_transfer)?;
-        }
-        check_size(declared_size.unwrap_or(0), max_size(&writer.limits()))?;
-
+        let max_size = if incoming.arrives_at_once(budget).await {
+            MAX_BODY_FILE
+        } else {
+            writer.open().await.map_err(Failure::of_transfer)?
+        };
         let mut source = BodySource {
             incoming,
             budget: budget.clone(),
-            max_size: max_size(&writer.limits()),
+            max_size,
             ending,
             digests: None,
         };
         let count = |bytes| self.gateway.metrics.received.inc_by(bytes);
-        let stored = writer.store(&mut source, Schedule::Body { offset }, count).await;
-        if stored.is_err() {
-            // The limits may have come only with the refusal.
-            check_size(declared_size.unwrap_or(0), max_size(&writer.limits()))?;
-        }
-        let stored = stored?;
+        let stored = writer
+            .store(&mut source, Schedule::Body { offset }, count)
+            .await?;
         let Some(digests) = source.digests else {
             return Err(Failure::internal("the body was stored without its digests"));
         };

@@ -13,7 +13,7 @@ use super::private_content::PrivateContent;
 use super::stamps::Stamps;
 use crate::content::attributes::Kind;
 use crate::content::chunking::ChunkFormat;
-use crate::put::chunker::Chunker;
+use crate::put::chunker::{Chunker, Schedule};
 use crate::put::content::HashedFile;
 use crate::put::keys::is_same_key;
 use crate::put::options::StoreOptions;
@@ -34,7 +34,8 @@ pub(super) struct Job {
     /// The key with which it would be written.
     pub(super) key: Option<EncryptionKey>,
     /// With the stored size of a chunk.
-    pub(super) limits: UploadLimits,
+    /// `None` for a single small file, which is hashed before the coordinator is asked.
+    pub(super) limits: Option<UploadLimits>,
 }
 
 /// A file that was read.
@@ -132,13 +133,17 @@ impl Hashing {
     /// Fails for a file that the coordinator would refuse, so that it is not read in vain.
     fn format<'k>(&self, job: &Job, key: Option<&'k EncryptionKey>) -> Result<ChunkFormat<'k>, ClientError> {
         let is_content_defined = self.options.content_defined_chunks;
-        let chunker = Chunker::for_file(
-            &job.file.path,
-            job.file.size,
-            chosen_chunk_size(self.options.chunk_size, job.limits, key.is_some()),
-            is_content_defined,
-            &for_content(job.limits, key.is_some()),
-        )?;
+        let size = job.file.size;
+        let chunker = match job.limits {
+            Some(limits) => Chunker::for_file(
+                &job.file.path,
+                size,
+                chosen_chunk_size(self.options.chunk_size, limits, key.is_some()),
+                is_content_defined,
+                &for_content(limits, key.is_some()),
+            )?,
+            None => Chunker::unlimited(Schedule::File { size }, None),
+        };
         Ok(ChunkFormat {
             chunk_size: chunker.next_cut().chunk_size,
             is_content_defined,

@@ -124,10 +124,10 @@ impl Files {
     /// # Errors
     /// `Invalid` or the error of a request if nothing was tried. The report has the failures of single files.
     pub async fn store(&self, mut local: LocalFiles, options: &StoreOptions) -> Result<Report, ClientError> {
-        let mut writer = Writer::before_limits(self, options)?;
+        let mut writer = Writer::new(self, options)?;
         Box::pin(prepare(&writer, &local)).await?;
         writer.rules = named::rules_of_files(&writer, &local);
-        if writer.knows_limits() {
+        if writer.limits().is_some() {
             named::check_all(&writer, &mut local).await?;
         }
         let transfer = &writer.transfer;

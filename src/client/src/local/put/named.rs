@@ -59,7 +59,7 @@ pub(super) fn ids(local: &LocalFiles) -> Vec<String> {
 pub(super) async fn check(writer: &Writer, id: &str, rules: WriteRules) -> Result<(), ClientError> {
     match writer.check(id, rules).await {
         Err(error) if is_refused_lookup(&error) => Ok(()),
-        checked => checked,
+        checked => checked.map(drop),
     }
 }
 
@@ -112,7 +112,7 @@ pub(super) fn settle_refusals(writer: &Writer, report: &mut Report) -> Result<()
         let concerns_file =
             is_clash_of_one_file(writer, &error) || is_refused_lookup(&error) || is_local(&error);
         // The first request has failed, so nothing was tried.
-        if !writer.knows_limits() && !concerns_file {
+        if writer.limits().is_none() && !concerns_file {
             return Err(as_refusal(error));
         }
         failures.push((path, as_refusal(error)));

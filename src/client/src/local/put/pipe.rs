@@ -90,9 +90,10 @@ impl Files {
         reader: impl AsyncRead + Unpin,
         options: &StoreOptions,
     ) -> Result<Report, ClientError> {
-        let mut writer = Writer::before_limits(self, options)?;
+        let mut writer = Writer::new(self, options)?;
         let ids = [id];
-        tokio::try_join!(biased; writer.fetch_limits(Some(id)), Box::pin(writer.fetch_keys(&ids)))?;
+        let (limits, ()) =
+            tokio::try_join!(biased; writer.fetch_limits(Some(id)), Box::pin(writer.fetch_keys(&ids)))?;
         let names = match (options.refuse_name_clash, options.refuse_name_of_folder) {
             (true, _) => WriteRules::PATHS,
             (false, true) => WriteRules::LITERAL,
@@ -122,7 +123,7 @@ impl Files {
             reader,
             budget: budget.clone(),
             size: 0,
-            max_size: writer.limits().max_file_size.unsigned_abs(),
+            max_size: limits.max_file_size.unsigned_abs(),
         };
         if options.dry_run {
             let whole = pipe.next_segment(u64::MAX).await?;

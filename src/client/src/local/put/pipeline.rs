@@ -23,6 +23,7 @@ use super::stamps::Stamps;
 use crate::content::attributes::Kind;
 use crate::put::content::HashedFile;
 use crate::put::keys::id_for_key;
+use crate::put::opening::{Draft, NotBegun};
 use crate::put::requests::Commit;
 use crate::put::source::LocalFile;
 use crate::put::upload::Upload;
@@ -128,7 +129,7 @@ impl<'w> Pipeline<'w> {
         tokio::join!(biased; hashing, beginning, sending, committing);
     }
 
-    async fn hash_all(&self, files: Vec<LocalFile>, next: Sender<Upload<'w>>) {
+    async fn hash_all(&self, files: Vec<LocalFile>, next: Sender<Draft>) {
         let next = &next;
         let hash_group = |group| async move {
             for hashed in self.hash(group).await {
@@ -141,8 +142,8 @@ impl<'w> Pipeline<'w> {
                 }
                 if let Err(error) = self.hashing.stored.private_content.check(&file, &variants) {
                     self.record_failure(&file.path, error);
-                } else if let Some(upload) = self.upload_unless_stored(file) {
-                    pass_on(next, upload).await;
+                } else if let Some(draft) = self.draft_unless_stored(file) {
+                    pass_on(next, draft).await;
                 }
             }
         };
@@ -177,9 +178,9 @@ impl<'w> Pipeline<'w> {
     }
 
     async fn job_for(&self, file: LocalFile) -> Result<Job, ClientError> {
-        let mut limits = self.writer.stored_limits();
-        if let Some(id) = &file.id {
-            let max_length = limits.max_file_id_length.unsigned_abs();
+        let mut limits = self.writer.limits();
+        if let (Some(id), Some(common)) = (&file.id, limits) {
+            let max_length = common.max_file_id_length.unsigned_abs();
             if id.len() as u64 > max_length {
                 return Err(ClientError::Refused(format!(
                     "its id would have {} bytes, but the limit is {max_length}",
@@ -187,7 +188,7 @@ impl<'w> Pipeline<'w> {
                 )));
             }
             if file.size >= LARGE_FILE {
-                limits = writer::limits(&self.writer.transfer, id).await?;
+                limits = Some(writer::limits(&self.writer.transfer, id).await?);
             }
         }
         let key = self.writer.key_of(id_for_key(file.id.as_deref()));
@@ -195,7 +196,7 @@ impl<'w> Pipeline<'w> {
     }
 
     /// Returns `None`, and records that, if a write would change nothing.
-    fn upload_unless_stored(&self, file: HashedFile) -> Option<Upload<'w>> {
+    fn draft_unless_stored(&self, file: HashedFile) -> Option<Draft> {
         if self.hashing.is_stored(&file) {
             self.writer.transfer.advance(file.size);
             self.record(file, Outcome::Unchanged);
@@ -203,16 +204,17 @@ impl<'w> Pipeline<'w> {
         }
         let stored = self.hashing.stored.healthy.get(&file.id);
         let trusts_copies = stored.is_some_and(|stored| stored.has_content_of(&file));
-        let mut upload = Upload::new(self.writer, file);
-        upload.trusts_copies = trusts_copies;
-        Some(upload)
+        Some(Draft {
+            trusts_copies,
+            ..Draft::new(file)
+        })
     }
 
-    async fn rehearse_all(&self, hashed: Receiver<Upload<'w>>) {
-        let rehearse = |upload: Upload<'w>| async move {
-            match self.rehearse(&upload.file).await {
-                Ok(outcome) => self.record(upload.file, outcome),
-                Err(error) => self.record_failure(&upload.file.path, error),
+    async fn rehearse_all(&self, hashed: Receiver<Draft>) {
+        let rehearse = |draft: Draft| async move {
+            match self.rehearse(&draft.file).await {
+                Ok(outcome) => self.record(draft.file, outcome),
+                Err(error) => self.record_failure(&draft.file.path, error),
             }
         };
         ReceiverStream::new(hashed)
@@ -240,24 +242,32 @@ impl<'w> Pipeline<'w> {
         Ok(outcome)
     }
 
-    async fn begin_all(&self, mut hashed: Receiver<Upload<'w>>, next: Sender<Upload<'w>>) {
+    async fn begin_all(&self, mut hashed: Receiver<Draft>, next: Sender<Upload<'w>>) {
         let mut waiting = Vec::new();
         while !waiting.is_empty() || hashed.recv_many(&mut waiting, BATCH).await > 0 {
-            let mut batch = self.take_batch(&mut waiting);
-            let results = match &mut batch[..] {
-                [upload] if self.is_alone => {
-                    upload.ask_for_vouchers();
-                    vec![Box::pin(upload.begin()).await]
-                }
-                all => Upload::begin_all(self.writer, all).await,
-            };
-            for (upload, result) in batch.into_iter().zip(results) {
+            let count = self.writer.fitting(waiting.iter().map(|draft| &draft.file));
+            for result in self.begin_batch(waiting.drain(..count).collect()).await {
                 match result {
-                    Ok(()) => pass_on(&next, upload).await,
-                    Err(error) => self.fail(upload, error).await,
+                    Ok(upload) => pass_on(&next, upload).await,
+                    Err(failure) => {
+                        let NotBegun { file, error } = *failure;
+                        self.give_up_or_defer(&file, error).await;
+                    }
                 }
             }
         }
+    }
+
+    async fn begin_batch(&self, drafts: Vec<Draft>) -> Vec<Result<Upload<'w>, Box<NotBegun>>> {
+        if let Some(limits) = self.writer.limits().filter(|_| !self.is_alone) {
+            return self.writer.begin_all(drafts, limits).await;
+        }
+        let mut results = Vec::new();
+        for mut draft in drafts {
+            draft.wants_vouchers = true;
+            results.push(Box::pin(self.writer.begin(draft)).await);
+        }
+        results
     }
 
     async fn send_all(&self, begun: Receiver<Upload<'w>>, next: Sender<Upload<'w>>) {
@@ -277,7 +287,8 @@ impl<'w> Pipeline<'w> {
         let mut waiting = Vec::new();
         while !waiting.is_empty() || sent.recv_many(&mut waiting, BATCH).await > 0 {
             fill_batch(&mut sent, &mut waiting).await;
-            let batch = self.take_batch(&mut waiting);
+            let count = self.writer.fitting(waiting.iter().map(|upload| &upload.file));
+            let batch: Vec<_> = waiting.drain(..count).collect();
             let commits = Upload::commit_all(self.writer, &batch).await;
             stream::iter(batch.into_iter().zip(commits))
                 .for_each_concurrent(FILES_AT_ONCE, |(upload, commit)| self.finish(upload, commit))
@@ -296,12 +307,6 @@ impl<'w> Pipeline<'w> {
         }
     }
 
-    /// Takes the first uploads that fit in one request.
-    fn take_batch(&self, waiting: &mut Vec<Upload<'w>>) -> Vec<Upload<'w>> {
-        let count = self.writer.fitting(waiting.iter().map(|upload| &upload.file));
-        waiting.drain(..count).collect()
-    }
-
     /// Records a failure. The upload stays, so that the next call can resume it, unless that would be refused or differ.
     async fn fail(&self, upload: Upload<'w>, error: ClientError) {
         if matches!(
@@ -310,10 +315,14 @@ impl<'w> Pipeline<'w> {
         ) {
             upload.abort().await;
         }
-        match self.defer(&upload.file, &error).await {
+        self.give_up_or_defer(&upload.file, error).await;
+    }
+
+    async fn give_up_or_defer(&self, file: &HashedFile, error: ClientError) {
+        match self.defer(file, &error).await {
             Ok(true) => {}
-            Ok(false) => self.record_failure(&upload.file.path, error),
-            Err(error) => self.record_failure(&upload.file.path, error),
+            Ok(false) => self.record_failure(&file.path, error),
+            Err(error) => self.record_failure(&file.path, error),
         }
     }
 
