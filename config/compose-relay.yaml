@@ -3,7 +3,7 @@
 #   COORDINATOR_ENDPOINT=https://one.example:8090 COORDINATOR_CA_FILE=$PWD/ca.crt \
 #     docker compose -f config/compose-relay.yaml up --build --wait
 #
-# Open TCP ports 9400 to 9450 in the machine's firewall. User 65532 must be able to read the CA certificate.
+# Open TCP port 9400 in the machine's firewall. User 65532 must be able to read the CA certificate.
 # Unless the machine also runs a replica, add HOST:9400 to the coordinators' grpc.relays.
 name: zephyrfs-relay
 
@@ -18,7 +18,6 @@ services:
       COORDINATOR_CA_FILE: /certs/ca.crt
       GATEWAY_METRICS_LISTEN: 127.0.0.1:8073
       # These come from your environment, if it has them.
-      GATEWAY_RELAY_PORTS:
       GATEWAY_RELAY_CONNECTIONS:
       GATEWAY_RELAY_RATE:
     # Docker's proxy for published ports can hide the clients' addresses, by which the relay and the nodes limit them.

@@ -102,9 +102,6 @@ relay:
   enabled: false
   # Public host name or IPv4 address of its load balancer, which the coordinators pass on to the nodes.
   host: null
-  # Number of nodes that get their own port of the load balancer, starting at 9401. Further nodes share port 9400. Only programs
-  # before 0.20 need these ports; without those, set it to 0. Default: 49.
-  maxNodes: null
   service:
     annotations: {}
     loadBalancerClass: null

@@ -1,5 +1,6 @@
 """The programs around a cluster: storage nodes, relays, gateways and the users' command line."""
 
+import re
 import ssl
 import tempfile
 import time
@@ -20,6 +21,15 @@ def sum_of_series(response, prefix):
     status, body = response
     assert status == 200, body
     return sum(float(line.split()[-1]) for line in body.decode().splitlines() if line.startswith(prefix))
+
+
+class NamingContext(ssl.SSLContext):
+    """Sends `server_name` in each handshake, whatever the host of the URL."""
+
+    server_name = None
+
+    def wrap_socket(self, sock, **options):
+        return super().wrap_socket(sock, **options | {"server_hostname": self.server_name})
 
 
 class Node:
@@ -53,6 +63,15 @@ class Node:
         operator = self.cluster.directory / "operator"
         tls.load_cert_chain(operator / "operator.crt", operator / "operator.key")
         return sum_of_series(self.host.request("GET", f"https://localhost:{NODE_PORT}/metrics", tls=tls), prefix)
+
+    def tls(self):
+        """Returns the TLS settings of a client. A relay finds the node by the name in its certificate."""
+        pem = (self.disk / "join/node.crt").read_text()
+        certificate = ssl.PEM_cert_to_DER_cert(pem[: pem.index(ssl.PEM_FOOTER)] + ssl.PEM_FOOTER)
+        tls = NamingContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.load_verify_locations(self.cluster.directory / "ca/node-ca.crt")
+        tls.server_name = re.search(rb"[0-9a-f]{60}\.node\.invalid", certificate)[0].decode()
+        return tls
 
     def chunks(self):
         return {path.name for path in (self.disk / "chunks").rglob("*") if path.is_file()}

@@ -145,9 +145,7 @@ def test_stranger_does_not_lock_others_out_of_a_relayed_node(internet, cluster):
     ana.put("note", note, "--durability=1")
     (address,) = ben.addresses("relay")
     (chunk,) = ben.chunks()
-    tls = ssl.create_default_context(cafile=cluster.directory / "ca/node-ca.crt")
-    # The certificate names the node, not the relay.
-    tls.check_hostname = False
+    tls = ben.tls()
 
     def status_for_bad_ticket(machine):
         forged = "zfc_00_anonymous_read_9999999999.invalid"
@@ -161,12 +159,16 @@ def test_stranger_does_not_lock_others_out_of_a_relayed_node(internet, cluster):
 
     refusals = relay.metric("relay_refusals_total")
     target = urlsplit(address)
+    outgoing = ssl.MemoryBIO()
+    with pytest.raises(ssl.SSLWantReadError):
+        tls.wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname=tls.server_name).do_handshake()
+    hello = outgoing.read()
     with ExitStack() as idle:
 
         def fill_the_relay():
             with stranger.network():
                 for _ in range(connection_limit + 1):
-                    idle.enter_context(socket.create_connection((target.hostname, target.port), TIMEOUT))
+                    idle.enter_context(socket.create_connection((target.hostname, target.port), TIMEOUT)).sendall(hello)
             return relay.metric("relay_refusals_total")
 
         wait_for(fill_the_relay, lambda count: count > refusals)
@@ -201,16 +203,6 @@ def test_copies_in_a_closed_home_without_a_relay_do_not_count(internet, cluster)
     wait_for(cluster.problems, lambda found: ben.id in found.get("nodes_dead", ""), pause=1)
     cluster.wait_for_status(lambda status: status.can_read.startswith(("no", "unknown")))
     ana.assert_reads("photos", photos)
-
-
-def test_closed_ports_of_a_relay_beside_the_replica_are_noticed_without_any_file(internet, cluster):
-    cluster.host.close_ports(RELAY_PORT + 1, RELAY_PORT + 50)
-    Gateway(cluster, cluster.host, "relay")
-    (ben,) = join(cluster, [at_home(internet, "ben")])
-    wait_for(lambda: ben.record().get("advice", ""), lambda advice: "--relay-ports" in advice, pause=1)
-    assert "the node itself cannot reach it" in cluster.run("node", "show", ben.id)
-    # The checks of the closed addresses are no slow requests.
-    assert not any("Service/CheckAddress" in process.log() for process in cluster.host.processes)
 
 
 @pytest.mark.needs_cpu

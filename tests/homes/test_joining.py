@@ -162,7 +162,7 @@ def test_node_with_a_full_disk_serves_beyond_the_end_of_its_certificate(internet
 
 
 def test_relayed_node_returns_after_its_certificate_and_its_registration_have_ended(internet, hasty_cluster):
-    Gateway(hasty_cluster, hasty_cluster.host, "relay", "--relay-ports=none")
+    Gateway(hasty_cluster, hasty_cluster.host, "relay")
     ben = at_home(internet, "one")
     invitation = invite(hasty_cluster, "ben")
     node = join(ben, invitation)

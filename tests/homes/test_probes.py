@@ -1,7 +1,6 @@
 """What the probes of relays and storage nodes tell a load balancer or a rollout."""
 
 import socket
-import ssl
 import time
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -30,10 +29,8 @@ def test_relay_stays_ready_without_coordinators_but_does_not_become_ready(intern
     relay.process.wait_for_log("No coordinator checks nodes for the relay")
     assert probe(relay.host, f"http://{METRICS}/ready")[0] == 200
 
-    tls = ssl.create_default_context(cafile=cluster.directory / "ca/node-ca.crt")
-    tls.check_hostname = False
     other = Server(internet, "other")
-    assert other.request("GET", f"https://{address.netloc}/live", tls=tls)[0] == 200
+    assert other.request("GET", f"https://{address.netloc}/live", tls=ben.tls())[0] == 200
 
     other.start("relay", [BINARIES / "gateway", "relay", "--metrics-listen", METRICS], cluster.client_env)
     assert wait_for(lambda: probe(other, f"http://{METRICS}/ready")[0]) == 503

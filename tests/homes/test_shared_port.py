@@ -16,7 +16,7 @@ from support import RELEASED, random_files, wait_for
 
 def test_nodes_behind_one_port_are_separate_machines_that_store_repair_and_drain(internet, cluster):
     cluster.host.close_ports(RELAY_PORT + 1, RELAY_PORT + 50)
-    gateway = Gateway(cluster, cluster.host, "--relay", "--relay-ports=none")
+    gateway = Gateway(cluster, cluster.host, "--relay", "--relay-ports=9401-9450")
     nodes = relayed_volunteers(cluster, "ben", "cat", "dan", "eve", "fay")
     assert {node.record()["addresses"][0] for node in nodes} == {f"https://{cluster.names[0]}:{RELAY_PORT}"}
     ana = User(cluster, at_home(internet, "ana"))
@@ -43,16 +43,18 @@ def test_released_programs_keep_working_when_their_relay_is_upgraded(internet, c
     for node in old:
         node.process.wait_for_log(REACHED_BY_RELAY)
     wait_for_relays(nodes, 1)
-    addresses = [node.addresses("relay") for node in nodes]
     users = [User(cluster, at_home(internet, "old"), RELEASED), User(cluster, at_home(internet, "new"))]
     gateway = Gateway(cluster, Server(internet, "gateway"), binaries=RELEASED)
     photos = random_files()
+    # The released relay gives each node its own port.
+    assert len({address for node in nodes for address in node.addresses("relay")}) == len(nodes)
     users[1].put("before", photos, "--durability=3")
 
     relay.process.kill()
     wait_for_relays(nodes, 0)
     Gateway(cluster, cluster.host, "relay")
-    wait_for(lambda: [node.addresses("relay") for node in nodes], lambda current: current == addresses, pause=1)
+    shared = [[f"https://{cluster.names[0]}:{RELAY_PORT}"]] * len(nodes)
+    wait_for(lambda: [node.addresses("relay") for node in nodes], lambda current: current == shared, pause=1)
     cluster.wait_until_two_nodes_may_fail()
     for user in users:
         user.assert_reads("before", photos)

@@ -18,7 +18,7 @@ from support import wait_for
 @pytest.fixture
 def cluster(world):
     cluster = Cluster(Server(world.internet, "server"))
-    Gateway(cluster, cluster.host, "relay", "--relay-ports=none")
+    Gateway(cluster, cluster.host, "relay")
     return cluster
 
 

@@ -4,8 +4,6 @@
 {{- fail "relay.enabled needs tls.enabled and tls.nodeCaSecretName" -}}
 {{- end -}}
 {{- $values := .Values.relay -}}
-{{- $lastPort := include "zephyrfs.lastRelayPort" . -}}
-{{- $ports := untilStep 9400 (int (add1 $lastPort)) 1 -}}
 {{- $selector := dict "app.kubernetes.io/name" "relay" -}}
 {{- $product := dict "app.kubernetes.io/part-of" "zephyrfs" -}}
 {{- $labels := merge dict $selector $product (.Values.labels | default dict) -}}
@@ -28,11 +26,7 @@ spec:
   # Keeps the clients' addresses, by which the relay and the nodes limit them.
   externalTrafficPolicy: Local
   selector: {{ toJson $selector }}
-  # Nodes register the port that the relay gives them, so it must be published under the same number.
-  ports:
-    {{- range $ports }}
-    - {name: tcp-{{ . }}, port: {{ . }}}
-    {{- end }}
+  ports: [{name: tcp-9400, port: 9400}]
 ---
 # A separate Service keeps the metrics off the load balancer.
 apiVersion: v1
@@ -49,11 +43,8 @@ spec:
   podSelector: {matchLabels: {{ toJson $selector }}}
   policyTypes: [Ingress]
   ingress:
-    # Nodes and clients may be anywhere. The ports are listed, because some network plugins ignore `endPort`.
-    - ports:
-        {{- range $ports }}
-        - {port: {{ . }}}
-        {{- end }}
+    # Nodes and clients may be anywhere.
+    - ports: [{port: 9400}]
     - from: [{namespaceSelector: {}}]
       ports: [{port: 8073}]
 {{- if .Values.monitoring.enabled }}
@@ -67,13 +58,7 @@ spec:
 {{- end }}
 {{- end }}
 
-{{- define "zephyrfs.lastRelayPort" -}}
-{{- /* With port 9400, the default makes 50 listeners, which is the limit of some load balancers. */ -}}
-{{ add 9400 (kindIs "invalid" .Values.relay.maxNodes | ternary 49 .Values.relay.maxNodes) }}
-{{- end }}
-
 {{- define "zephyrfs.relay" -}}
-{{- $lastPort := include "zephyrfs.lastRelayPort" . -}}
 {{- $store := (.Files.Get "manifests/storage/statefulset.yaml" | fromYaml).spec.template.spec -}}
 apiVersion: apps/v1
 kind: Deployment
@@ -96,7 +81,6 @@ spec:
           env:
             - {name: COORDINATOR_ENDPOINT, value: "https://coordinator.{{ .Release.Namespace }}.svc:8090"}
             - {name: COORDINATOR_CA_FILE, value: /tls/ca.crt}
-            - {name: GATEWAY_RELAY_PORTS, value: "{{ eq $lastPort "9400" | ternary "none" (print "9401-" $lastPort) }}"}
             - {name: GATEWAY_METRICS_LISTEN, value: "[::]:8073"}
           ports: [{name: tunnels, containerPort: 9400}, {name: metrics, containerPort: 8073}]
           livenessProbe: {httpGet: {path: /live, port: metrics}, initialDelaySeconds: 30, timeoutSeconds: 5}

@@ -17,9 +17,6 @@ VALUES: dict[str, Any] = {
     "relay": {"enabled": True, "host": "relay.example"},
 }
 SHARED_PORT = 9400
-# `relay.maxNodes` -> the number of ports, and the value of GATEWAY_RELAY_PORTS. A Network Load Balancer of AWS has
-# at most 50 listeners.
-PORTS = {None: (50, "9401-9449"), 3: (4, "9401-9403"), 0: (1, "none")}
 
 
 def check(root: Path, facts: Facts) -> Iterator[str]:
@@ -34,27 +31,24 @@ def check(root: Path, facts: Facts) -> Iterator[str]:
     relay = objects_of("relay", documents)
     for rule in RULES:
         yield from (f"relay: {problem}" for problem in rule(relay, facts))
-    for nodes, (count, setting) in PORTS.items():
-        documents, error = rendered(root, VALUES | {"relay": VALUES["relay"] | {"maxNodes": nodes}})
-        problems = [error] if error else ports_are_published(objects_of("relay", documents), count, setting)
-        yield from (f"relay with maxNodes={nodes}: {problem}" for problem in problems)
+    # Values of earlier releases may have maxNodes, which changes nothing.
+    with_old_value, error = rendered(root, VALUES | MONITORING | {"relay": VALUES["relay"] | {"maxNodes": 3}})
+    if error or with_old_value != documents:
+        yield f"relay.maxNodes has an effect: {error}"
 
 
 def objects_of(name: str, documents: list[dict[str, Any]]) -> Objects:
     return Objects([item for item in documents if item["metadata"]["labels"].get("app.kubernetes.io/name") == name])
 
 
-def ports_are_published(objects: Objects, count: int, setting: str) -> Iterator[str]:
-    ports = list(range(SHARED_PORT, SHARED_PORT + count))
-    node_ports = objects.environment().get("GATEWAY_RELAY_PORTS")
-    if node_ports != setting:
-        yield f"the relay listens on {node_ports}, expected {setting}"
+def port_is_published(objects: Objects, _facts: Facts) -> Iterator[str]:
+    ports = [SHARED_PORT]
     service = (objects.service("relay") or {}).get("spec", {})
     if not selects(service.get("selector"), objects.template["metadata"]["labels"]):
         yield "the Service does not select the pod"
     published = {port["port"]: port.get("targetPort", port["port"]) for port in service.get("ports", [])}
     if published != {port: port for port in ports}:
-        yield f"the Service publishes {published}, expected {ports} under the same numbers"
+        yield f"the Service publishes {published}, expected {ports}"
     if service.get("externalTrafficPolicy") != "Local":
         yield "the Service hides the clients' addresses"
     opened = [port["port"] for rule in objects.ingress() if "from" not in rule for port in rule["ports"]]
@@ -85,6 +79,7 @@ def variables_are_known(objects: Objects, facts: Facts) -> Iterator[str]:
 
 
 RULES: list[Rule] = [
+    port_is_published,
     probes_answer_over_ipv6,
     one_pod_runs,
     pod_has_no_secret,

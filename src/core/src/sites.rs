@@ -206,8 +206,8 @@ pub fn advice(node: &NodeRow, exposure: &Exposure) -> Option<&'static str> {
             "its traffic passes through a relay; to make it direct, forward its port in its router"
         }
         _ if has_relay => {
-            "no machine outside has reached it through its relay; open the range of --relay-ports in the relay's \
-             firewall, and check that grpc.relays names a public host"
+            "no machine outside has reached it through its relay; check that grpc.relays names a public host, \
+             and that the relay's firewall admits clients"
         }
         Exposure::OnlyIpv6 => {
             "clients without IPv6 cannot reach it; forward its port for IPv4 in its router, or start `gateway relay`"

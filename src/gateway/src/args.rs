@@ -2,7 +2,6 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::num::{NonZeroU64, NonZeroUsize};
-use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -94,9 +93,6 @@ pub(crate) struct Args {
     pub(crate) common: CommonArgs,
 }
 
-/// The alias keeps clap from treating `None` as a missing option.
-type Ports = Option<RangeInclusive<u16>>;
-
 // The options of both the gateway and `gateway relay`.
 #[derive(clap::Args)]
 pub(crate) struct CommonArgs {
@@ -117,9 +113,9 @@ pub(crate) struct CommonArgs {
     /// IP address and port at which nodes and clients connect to the relay [default: port 9400 on all addresses]
     #[arg(long, env = "GATEWAY_RELAY_LISTEN", value_name = "ADDRESS")]
     pub(crate) relay_listen: Option<SocketAddr>,
-    /// Further ports of the relay, one for each node. Only programs before 0.20 need them; without those, use `none`
-    #[arg(long, env = "GATEWAY_RELAY_PORTS", value_name = "FIRST-LAST", default_value = "9401-9450", value_parser = ports)]
-    pub(crate) relay_ports: Ports,
+    /// Has no effect, because all nodes share the relay's one port
+    #[arg(long, env = "GATEWAY_RELAY_PORTS", value_name = "FIRST-LAST")]
+    pub(crate) relay_ports: Option<String>,
     /// Maximum number of relayed connections to one node; one client gets at most half of them
     #[arg(
         long,
@@ -188,15 +184,4 @@ fn rate(text: &str) -> Result<NonZeroU64, &'static str> {
     bytes
         .and_then(NonZeroU64::new)
         .ok_or("expected a size of at least 10kB, such as 10MB")
-}
-
-fn ports(text: &str) -> Result<Ports, &'static str> {
-    if text == "none" {
-        return Ok(None);
-    }
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    match (first.trim().parse(), last.trim().parse()) {
-        (Ok(first @ 1..), Ok(last)) if first <= last => Ok(Some(first..=last)),
-        _ => Err("expected a range of ports such as 9401-9450, or none"),
-    }
 }

@@ -83,7 +83,6 @@ impl Options {
             ("--status-url", (&self.status_url).into()),
             ("--ca-file", (&self.ca_file).into()),
             ("--gateway-key", (&self.gateway_key).into()),
-            ("--relay-ports", "none".into()),
             // Callers need credentials, so a foreign page gains nothing from a name of its own.
             ("--allow-host", "*".into()),
         ];

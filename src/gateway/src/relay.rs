@@ -19,7 +19,7 @@ use crate::args::CommonArgs;
 use crate::failure::Failure;
 use crate::gateway::{PROBE_TIMEOUT, USER_AGENT};
 use crate::probes;
-use crate::server::{StartError, bind, chosen_ip};
+use crate::server::{StartError, bind};
 
 /// The coordinators know the current tokens and CAs, so the relay need not.
 #[derive(Clone)]
@@ -84,17 +84,18 @@ pub(crate) fn start_on(
     tasks: &Tasks,
 ) -> Result<(), StartError> {
     let settings = Settings {
-        ip: args.relay_listen.and_then(chosen_ip),
-        ports: args.relay_ports.clone(),
         connections: args.relay_connections.get(),
         rate: args.relay_rate,
     };
     let relay = Relay::new(settings, Box::new(coordinators), registry)?;
-    let ports = match &args.relay_ports {
-        Some(ports) => format!("{}-{}", ports.start(), ports.end()),
-        None => "none".to_owned(),
-    };
-    tracing::info!(address = %listener.local_addr()?, ports, "Relay ready");
+    if args
+        .relay_ports
+        .as_deref()
+        .is_some_and(|ports| !["", "none"].contains(&ports))
+    {
+        tracing::warn!("--relay-ports has no effect; remove it, and close those ports");
+    }
+    tracing::info!(address = %listener.local_addr()?, "Relay ready");
     tasks.spawn(relay.serve(listener));
     Ok(())
 }

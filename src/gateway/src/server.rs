@@ -190,7 +190,7 @@ pub(crate) fn options(name: &'static str, tls: Acceptor) -> ServerOptions {
 }
 
 /// Returns `None` for `[::]`, which stands for all addresses, even on a machine without IPv6.
-pub(crate) fn chosen_ip(address: SocketAddr) -> Option<IpAddr> {
+fn chosen_ip(address: SocketAddr) -> Option<IpAddr> {
     Some(address.ip()).filter(|ip| *ip != Ipv6Addr::UNSPECIFIED)
 }
 

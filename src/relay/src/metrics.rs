@@ -5,7 +5,6 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
 pub(crate) struct Metrics {
     pub(crate) nodes: IntGauge,
-    pub(crate) free_ports: IntGauge,
     pub(crate) connections: IntGauge,
     pub(crate) to_node: IntCounter,
     pub(crate) from_node: IntCounter,
@@ -32,7 +31,6 @@ impl Metrics {
         )?;
         Ok(Self {
             nodes: gauge("relay_nodes", "Nodes that have a tunnel")?,
-            free_ports: gauge("relay_free_ports", "Ports that no node has")?,
             connections: gauge("relay_connections", "Open connections of clients")?,
             to_node: bytes.with_label_values(&["to_node"]),
             from_node: bytes.with_label_values(&["from_node"]),

@@ -1,4 +1,4 @@
-//! The port of one node at a relay, and the connections of its clients.
+//! The place of one node at a relay, and the connections of its clients.
 
 use std::convert::Infallible;
 use std::io;
@@ -9,17 +9,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use prometheus::IntCounter;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::net::tcp::WriteHalf;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use zephyrfs_runtime::panics::isolate;
-use zephyrfs_server::Listener;
 use zephyrfs_tls::Failures;
 use zephyrfs_tls::joined::RelayCredentials;
 
-use crate::client_hello::TLS_HANDSHAKE;
 use crate::limits::{Rate, Slots};
 use crate::protocol::{CallKey, Message, PING_INTERVAL, TIMEOUT, in_time, receive, send};
 use crate::server::{Refusal, Relay, Settings};
@@ -50,8 +48,6 @@ impl Tunnel {
 
 /// It outlasts a tunnel, so transfers continue while the node renews its certificate or changes to a direct address.
 pub(crate) struct NodePort {
-    /// `None` if clients reach the node only by its name, at the shared port.
-    pub(crate) number: Option<u16>,
     tunnel: Mutex<Tunnel>,
     /// Ends the port with all that uses it.
     closed: CancellationToken,
@@ -64,10 +60,9 @@ pub(crate) struct NodePort {
 }
 
 impl NodePort {
-    pub(crate) fn new(number: Option<u16>, tunnel: Tunnel, settings: &Settings) -> Self {
+    pub(crate) fn new(tunnel: Tunnel, settings: &Settings) -> Self {
         let closed = CancellationToken::new();
         Self {
-            number,
             tunnel: Mutex::new(tunnel),
             connections: Mutex::new(closed.child_token()),
             closed,
@@ -95,7 +90,7 @@ impl NodePort {
         std::mem::replace(&mut *self.connections.lock(), self.closed.child_token()).cancel();
     }
 
-    /// Tells the node about its port and its clients. Returns the reason why the tunnel has ended.
+    /// Tells the node about its clients. Returns the reason why the tunnel has ended.
     pub(crate) async fn run_tunnel(
         &self,
         stream: impl AsyncRead + AsyncWrite,
@@ -110,7 +105,7 @@ impl NodePort {
             }
         };
         let telling = async {
-            send(&mut writer, &Message::Welcome { port: self.number }).await?;
+            send(&mut writer, &Message::Welcome { port: None }).await?;
             while let Some(message) = timeout(PING_INTERVAL, calls.recv())
                 .await
                 .unwrap_or(Some(Message::Ping))
@@ -130,21 +125,10 @@ impl NodePort {
         reason
     }
 
-    /// Serves the node until it has left, or is no longer admitted. `listener` is its own port.
-    pub(crate) async fn serve(self: Arc<Self>, relay: Arc<Relay>, listener: Option<TcpListener>) {
-        let accepting = async {
-            let Some(mut listener) = listener.map(Listener::from) else {
-                return std::future::pending::<()>().await;
-            };
-            loop {
-                let (stream, client) = relay.accept(&mut listener).await;
-                self.start_client(&relay, stream, client, Vec::new());
-            }
-        };
-        tokio::select! {
-            () = accepting => {}
-            () = self.until_released(&relay) => self.closed.cancel(),
-        }
+    /// Serves the node until it has left, or is no longer admitted.
+    pub(crate) async fn serve(self: Arc<Self>, relay: Arc<Relay>) {
+        self.until_released(&relay).await;
+        self.closed.cancel();
     }
 
     async fn until_released(&self, relay: &Relay) {
@@ -187,7 +171,7 @@ impl NodePort {
             let carrying = port.carry(&relay, stream, client, received, key);
             let carried = isolate(end.run_until_cancelled(carrying)).await;
             if let Ok(Some(Err(error))) = carried {
-                tracing::debug!(%error, %client, port = port.number, "A relayed connection has failed");
+                tracing::debug!(%error, %client, "A relayed connection has failed");
             }
             relay.waiting.lock().remove(&key);
             relay.metrics.connections.dec();
@@ -204,14 +188,6 @@ impl NodePort {
         received: Vec<u8>,
         key: CallKey,
     ) -> io::Result<()> {
-        // Port scans should cost the node nothing.
-        if received.is_empty() {
-            let mut first = [0];
-            in_time(stream.peek(&mut first)).await?;
-            if first != [TLS_HANDSHAKE] {
-                return Err(io::Error::other("the client does not use TLS"));
-            }
-        }
         let (sender, callback) = oneshot::channel();
         relay.waiting.lock().insert(key, sender);
         let calls = self.tunnel.lock().calls.clone();

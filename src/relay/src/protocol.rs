@@ -42,9 +42,9 @@ pub(crate) struct Greeting {
 pub(crate) struct Hello {
     pub(crate) node_id: String,
     pub(crate) pass: String,
-    /// The port that it had before.
+    /// The port that it had before. Only a relay of 0.20 reads it.
     pub(crate) port: Option<u16>,
-    /// It can do without a port of its own.
+    /// It can do without a port of its own. False for releases before 0.20.
     #[serde(default)]
     pub(crate) can_share_port: bool,
 }
@@ -54,7 +54,7 @@ pub(crate) struct Hello {
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(crate) enum Message {
     Welcome {
-        /// `None` if the node shares the port of the tunnels.
+        /// The node's own port, which only a relay of 0.20 gives. `None` if it shares the port of the tunnels.
         port: Option<u16>,
     },
     Refusal {

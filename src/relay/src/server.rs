@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,14 +12,14 @@ use parking_lot::Mutex;
 use prometheus::Registry;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncReadExt as _;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::panics::isolate;
-use zephyrfs_server::{Listener, listen};
+use zephyrfs_server::Listener;
 use zephyrfs_tls::joined::{RelayCredentials, server_name};
 use zephyrfs_tls::{Failures, KEEPALIVE_INTERVAL, to_pem, unverified};
 
@@ -34,8 +33,8 @@ use crate::protocol::{ALPN, CALLBACK, CallKey, Greeting, Hello, Message, TUNNEL,
 const MAX_CLIENTS: usize = 4_096;
 /// Connections that have not shown yet what they are.
 const MAX_NEWCOMERS: usize = 1_024;
-/// Nodes without a port of their own. Each costs a descriptor, and a request to a coordinator every five seconds.
-const MAX_SHARING_NODES: usize = 1_024;
+/// Each node costs a descriptor, and a request to a coordinator every five seconds.
+const MAX_NODES: usize = 1_024;
 /// Tunnels that one address may begin within ten seconds. Each costs a handshake, and a request to a coordinator.
 const MAX_TUNNEL_ATTEMPTS: u32 = 50;
 const MAX_CERTIFICATES: usize = 3;
@@ -48,13 +47,9 @@ pub trait Admission: Send + Sync {
     fn check<'a>(&'a self, shown: &'a RelayCredentials) -> BoxFuture<'a, Result<bool, String>>;
 }
 
-/// Ports and limits of a relay.
+/// Limits of a relay.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// IP address of the ports for clients; `None` for all addresses.
-    pub ip: Option<IpAddr>,
-    /// Ports for clients that do not name their node in the TLS handshake. Each node gets one, while any is free.
-    pub ports: Option<RangeInclusive<u16>>,
     /// Maximum number of connections to one node.
     pub connections: usize,
     /// Maximum rate of one node in each direction, in bytes per second.
@@ -71,7 +66,7 @@ pub struct Relay {
     admission: Box<dyn Admission>,
     /// By the server name of the node.
     ports: Mutex<HashMap<String, Arc<NodePort>>>,
-    max_sharing_nodes: usize,
+    max_nodes: usize,
     instance: u64,
     newcomers: Slots,
     /// Further slots for the addresses of admitted nodes, so that strangers cannot keep them from calling back.
@@ -81,7 +76,7 @@ pub struct Relay {
     log_throttle: Throttle,
 }
 
-/// Reason why a node gets no port. The node logs it.
+/// Reason why a node gets no tunnel. The node logs it.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
     #[error(
@@ -90,8 +85,8 @@ pub(crate) enum Refusal {
     NotAdmitted,
     #[error("the relay cannot reach a coordinator")]
     NoCoordinator,
-    #[error("the relay has no free port; upgrade this node, or ask the operator to widen --relay-ports")]
-    NoPort,
+    #[error("this `store` is too old for the relay; install a current release")]
+    TooOld,
     #[error("the relay has too many nodes; ask the operator for another relay")]
     Full,
 }
@@ -110,8 +105,6 @@ impl Relay {
         let mut tls = unverified().map_err(io::Error::other)?;
         tls.alpn_protocols = vec![ALPN.to_vec()];
         let metrics = Metrics::new(registry).map_err(io::Error::other)?;
-        let own_ports = settings.ports.as_ref().map_or(0, ExactSizeIterator::len);
-        metrics.free_ports.set(own_ports as i64);
         // A client takes two descriptors, and a gateway in this process needs some too.
         let descriptors = zephyrfs_runtime::files::descriptor_limit();
         Ok(Arc::new(Self {
@@ -121,7 +114,7 @@ impl Relay {
             waiting: Mutex::default(),
             admission,
             ports: Mutex::default(),
-            max_sharing_nodes: MAX_SHARING_NODES.min(descriptors / 8),
+            max_nodes: MAX_NODES.min(descriptors / 8),
             instance: rand::random(),
             newcomers: Slots::new(MAX_NEWCOMERS.min(descriptors / 8)),
             reserved: Slots::new(MAX_NEWCOMERS.min(descriptors / 8)),
@@ -156,7 +149,7 @@ impl Relay {
     }
 
     /// Returns the next connection, prepared to carry another one.
-    pub(crate) async fn accept(&self, listener: &mut Listener) -> (TcpStream, SocketAddr) {
+    async fn accept(&self, listener: &mut Listener) -> (TcpStream, SocketAddr) {
         let keepalive = TcpKeepalive::new()
             .with_time(KEEPALIVE_INTERVAL)
             .with_interval(KEEPALIVE_INTERVAL);
@@ -248,9 +241,13 @@ impl Relay {
         let Hello {
             node_id,
             pass,
-            port,
             can_share_port,
+            ..
         } = receive(&mut stream).await?;
+        if !can_share_port {
+            let reason = Refusal::TooOld.to_string();
+            return send(&mut stream, &Message::Refusal { reason }).await;
+        }
         let shown = RelayCredentials {
             node_id: node_id.clone(),
             certificates,
@@ -259,7 +256,7 @@ impl Relay {
 
         let admitted = self.admit(&shown).await;
         let (tunnel, calls) = Tunnel::new(shown, from);
-        let port = match admitted.and_then(|()| self.attach(tunnel, port, can_share_port)) {
+        let port = match admitted.and_then(|()| self.attach(tunnel)) {
             Ok(port) => port,
             Err(refusal) => {
                 let reason = refusal.to_string();
@@ -267,7 +264,7 @@ impl Relay {
             }
         };
         drop(slot);
-        tracing::info!(node_id, port = port.number, %from, "A node uses the relay");
+        tracing::info!(node_id, %from, "A node uses the relay");
         self.metrics.nodes.inc();
         let reason = port.run_tunnel(stream, calls).await;
         self.metrics.nodes.dec();
@@ -294,66 +291,26 @@ impl Relay {
         }
     }
 
-    /// Gives a tunnel the port of its node. A new node gets its own if one is free, and otherwise the shared one.
-    fn attach(
-        self: &Arc<Self>,
-        tunnel: Tunnel,
-        previous: Option<u16>,
-        can_share_port: bool,
-    ) -> Result<Arc<NodePort>, Refusal> {
+    /// Gives a tunnel the port of its node.
+    fn attach(self: &Arc<Self>, tunnel: Tunnel) -> Result<Arc<NodePort>, Refusal> {
         let node_id = tunnel.shown.node_id.clone();
         let name = server_name(&node_id);
         let mut ports = self.ports.lock();
         if let Some(port) = ports.get(&name) {
-            if port.number.is_none() && !can_share_port {
-                // The node was rolled back. It can get its own port once this entry is released.
-                return Err(self.refuse(&node_id, Refusal::NoPort));
-            }
             port.replace_tunnel(tunnel);
             return Ok(Arc::clone(port));
         }
-
-        let (number, listener) = self.bind_port(&node_id, previous).unzip();
-        if number.is_some() {
-            self.metrics.free_ports.dec();
-        } else if !can_share_port {
-            return Err(self.refuse(&node_id, Refusal::NoPort));
-        } else if ports.values().filter(|port| port.number.is_none()).count() >= self.max_sharing_nodes {
-            return Err(self.refuse(&node_id, Refusal::Full));
-        } else if self.settings.ports.is_some() && self.log_throttle.allows(Instant::now()) {
-            tracing::warn!(
-                node_id,
-                "The relay has no free port for a node, so programs before 0.20 cannot reach it; upgrade them, or widen --relay-ports"
-            );
+        if ports.len() >= self.max_nodes {
+            self.metrics.no_port.inc();
+            if self.log_throttle.allows(Instant::now()) {
+                tracing::warn!(node_id, "The relay has too many nodes; start another relay");
+            }
+            return Err(Refusal::Full);
         }
-        let port = Arc::new(NodePort::new(number, tunnel, &self.settings));
+        let port = Arc::new(NodePort::new(tunnel, &self.settings));
         ports.insert(name, Arc::clone(&port));
-        tokio::spawn(Arc::clone(&port).serve(Arc::clone(self), listener));
+        tokio::spawn(Arc::clone(&port).serve(Arc::clone(self)));
         Ok(port)
-    }
-
-    fn refuse(&self, node_id: &str, refusal: Refusal) -> Refusal {
-        self.metrics.no_port.inc();
-        if self.log_throttle.allows(Instant::now()) {
-            tracing::warn!(
-                node_id,
-                "The relay has no free port for a node; widen --relay-ports"
-            );
-        }
-        refusal
-    }
-
-    /// The search begins at a hash of the id, so a node usually keeps its port when both sides restart.
-    fn bind_port(&self, node_id: &str, previous: Option<u16>) -> Option<(u16, TcpListener)> {
-        let range = self.settings.ports.as_ref()?;
-        let [high, low, ..] = *blake3::hash(node_id.as_bytes()).as_bytes();
-        let start = usize::from(u16::from_be_bytes([high, low])).checked_rem(range.len())?;
-        let all = range.clone().cycle().skip(start).take(range.len());
-        let mut candidates = previous
-            .filter(|port| range.contains(port))
-            .into_iter()
-            .chain(all);
-        candidates.find_map(|port| Some((port, listen(self.settings.ip, port).ok()?)))
     }
 
     /// Forgets the port of a node if it meets a condition, which no new tunnel can change meanwhile.
@@ -362,10 +319,7 @@ impl Relay {
         if !condition() {
             return false;
         }
-        let released = ports.remove(&server_name(node_id));
-        if released.is_some_and(|port| port.number.is_some()) {
-            self.metrics.free_ports.inc();
-        }
+        ports.remove(&server_name(node_id));
         true
     }
 }

@@ -2,7 +2,6 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,8 +22,6 @@ use crate::protocol::{CALLBACK, TUNNEL};
 use crate::{Admission, NodeIdentity, Relay, Settings, Tunnels};
 
 const DAY: Duration = Duration::from_hours(24);
-/// The relay looks only at the first byte.
-const HELLO: &[u8; 3] = b"\x16hi";
 
 /// Admits the holder of the token with this secret.
 struct Secret(Arc<Mutex<&'static str>>);
@@ -71,16 +68,9 @@ struct Scene {
 
 impl Scene {
     async fn start(secret: &'static str) -> Self {
-        // The relay takes any free port of these.
-        Self::with_ports(secret, Some(61_000..=65_000)).await
-    }
-
-    async fn with_ports(secret: &'static str, ports: Option<RangeInclusive<u16>>) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let relay = listener.local_addr().unwrap();
         let settings = Settings {
-            ip: Some(relay.ip()),
-            ports,
             connections: 4,
             rate: NonZeroU64::MAX,
         };
@@ -126,17 +116,8 @@ impl Scene {
 
     /// Returns the ends of the client and of the node.
     async fn connect(&mut self) -> (TcpStream, TcpStream) {
-        self.connect_at(self.port().unwrap(), HELLO).await
-    }
-
-    /// Like [`Self::connect`], at the shared port.
-    async fn connect_by_name(&mut self) -> (TcpStream, TcpStream) {
         let hello = client_hello(&self.tunnels.server_name());
-        self.connect_at(self.relay.port(), &hello).await
-    }
-
-    async fn connect_at(&mut self, port: u16, hello: &[u8]) -> (TcpStream, TcpStream) {
-        let client = self.send(port, hello).await;
+        let client = self.send(self.relay.port(), &hello).await;
         let (mut node, address) = self.clients.recv().await.unwrap();
         assert_eq!(address, client.local_addr().unwrap());
         let mut received = vec![0; hello.len()];
@@ -183,17 +164,16 @@ async fn node_without_the_current_token_learns_why_it_gets_no_port() {
 async fn one_address_gets_half_of_the_connections() {
     let mut scene = Scene::start("right").await;
     let _open = [scene.connect().await, scene.connect().await];
-    assert_closed(scene.send(scene.port().unwrap(), HELLO).await).await;
+    let hello = client_hello(&scene.tunnels.server_name());
+    assert_closed(scene.send(scene.relay.port(), &hello).await).await;
 }
 
 #[tokio::test]
 async fn other_protocols_and_guessed_keys_reach_nobody() {
     let mut scene = Scene::start("right").await;
     let guess = [&CALLBACK[..], &[0; 16]].concat();
-    for port in [scene.relay.port(), scene.port().unwrap()] {
-        for bytes in [b"GET / HTTP/1.1\r\n\r\n".as_slice(), &guess] {
-            assert_closed(scene.send(port, bytes).await).await;
-        }
+    for bytes in [b"GET / HTTP/1.1\r\n\r\n".as_slice(), &guess] {
+        assert_closed(scene.send(scene.relay.port(), bytes).await).await;
     }
     scene.connect().await;
 }
@@ -209,12 +189,12 @@ async fn public_port_of_a_node_refuses_the_handshake_of_a_relay() {
 
 #[tokio::test]
 async fn nodes_on_the_shared_port_get_their_own_clients_until_they_are_revoked() {
-    let mut ben = Scene::with_ports("right", None).await;
+    let mut ben = Scene::start("right").await;
     let mut cat = Scene::join(ben.relay, Arc::clone(&ben.secret), "cat".to_owned()).await;
     let mut clients = Vec::new();
     for scene in [&mut ben, &mut cat] {
         assert_eq!(scene.port(), Ok(scene.relay.port()));
-        let (mut client, mut node) = scene.connect_by_name().await;
+        let (mut client, mut node) = scene.connect().await;
         client.write_u8(1).await.unwrap();
         assert_eq!(node.read_u8().await.unwrap(), 1);
         node.write_u8(2).await.unwrap();
@@ -229,25 +209,8 @@ async fn nodes_on_the_shared_port_get_their_own_clients_until_they_are_revoked()
 }
 
 #[tokio::test]
-async fn node_gets_the_shared_port_when_no_other_is_free() {
-    let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-    let port = taken.local_addr().unwrap().port();
-    let mut scene = Scene::with_ports("right", Some(port..=port)).await;
-    assert_eq!(scene.port(), Ok(scene.relay.port()));
-    scene.connect_by_name().await;
-}
-
-#[tokio::test]
-async fn own_and_shared_port_have_one_limit() {
-    let mut scene = Scene::start("right").await;
-    let _open = [scene.connect().await, scene.connect_by_name().await];
-    let hello = client_hello(&scene.tunnels.server_name());
-    assert_closed(scene.send(scene.relay.port(), &hello).await).await;
-}
-
-#[tokio::test]
 async fn client_that_names_no_known_node_is_closed() {
-    let mut scene = Scene::with_ports("right", None).await;
+    let mut scene = Scene::start("right").await;
     for hello in [
         client_hello("relay.example"),
         client_hello("127.0.0.1"),
@@ -255,7 +218,7 @@ async fn client_that_names_no_known_node_is_closed() {
     ] {
         assert_closed(scene.send(scene.relay.port(), &hello).await).await;
     }
-    scene.connect_by_name().await;
+    scene.connect().await;
 }
 
 #[tokio::test]

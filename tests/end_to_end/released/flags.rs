@@ -11,7 +11,10 @@ use super::current_release;
 type Facts = BTreeSet<String>;
 
 /// Defaults that have changed on purpose. The changelog must name them.
-const CHANGED: [&str; 0] = [];
+const CHANGED: [&str; 2] = [
+    "--relay-ports default: 9401-9450",
+    "relay --relay-ports default: 9401-9450",
+];
 
 /// The content of one command's help.
 #[derive(Debug, Default)]
