@@ -18,7 +18,6 @@ x-settings: &settings
   TLS_MODE: required
   TLS_CA_FILE: /certs/ca.crt
   AUTH_MODE: enforce
-  # Remove this while clients or storage nodes older than 0.13 are in use.
 
 services:
   postgres:

@@ -1,4 +1,4 @@
-"""A secure cluster of the current release begins to encrypt, and an operator encrypts its files and versions in place."""
+"""A secure cluster of the last release begins to encrypt, and an operator encrypts its files and versions."""
 
 import datetime
 import os

@@ -14,7 +14,8 @@ pub const VERIFIES: &str = "verifies";
 pub const SHARDS: &str = "shards";
 /// The node checks tickets.
 pub const TICKETS: &str = "tickets";
-/// The node also accepts tickets with a size after the signature, as `.BYTES`.
+/// The node also accepts tickets with a size after the signature, as `.BYTES`. Only `store` may register this, because the
+/// coordinator recognizes its old releases by it.
 pub const TICKET_SIZES: &str = "ticket-sizes";
 /// The node also accepts a signature that several tickets share.
 pub const TICKET_TREES: &str = "ticket-trees";

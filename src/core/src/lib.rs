@@ -37,6 +37,7 @@ pub mod store;
 pub mod units;
 pub mod upgrade;
 pub mod view;
+pub mod window;
 
 mod clock;
 mod context;

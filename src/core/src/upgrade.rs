@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::encoding::Version;
 use crate::engine::ClusterVersion;
+use crate::window::OLDEST_RELEASE;
 
 /// A replica as another one knows it.
 #[derive(Debug, Clone, Copy)]
@@ -79,7 +80,7 @@ impl UpgradeStep {
         let is_too_old = |newest| newest < Version::OLDEST_SERVED;
         if let Some(names) = names(&|replica| replica.newest.is_some_and(is_too_old)) {
             return Self::Wait(format!(
-                "a release before 0.20 runs on {names}; it cannot work together with this one, so stop it and start this \
+                "a release before {OLDEST_RELEASE} runs on {names}; it cannot work together with this one, so stop it and start this \
                  release there"
             ));
         }

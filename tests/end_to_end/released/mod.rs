@@ -10,6 +10,7 @@ mod release;
 mod replay;
 mod secure;
 mod upgrade;
+mod window;
 
 use std::path::{Path, PathBuf};
 
@@ -18,7 +19,7 @@ use zephyrfs_tests::{PostgresServer, TestNode};
 use release::{Release, Rows, settings_file, start};
 
 /// Data versions of all releases.
-const RELEASED_VERSIONS: [u32; 5] = [1, 5, 14, 15, 16];
+const RELEASED_VERSIONS: [u32; 6] = [1, 5, 14, 15, 16, 17];
 
 /// Returns the subdirectories of a directory.
 fn subdirectories(directory: &Path) -> Vec<PathBuf> {

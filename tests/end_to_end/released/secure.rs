@@ -77,15 +77,13 @@ impl Server {
         lists
     }
 
-    /// Stores a version of [`FILE`]. Returns its id and its key.
+    /// Stores a version of [`FILE`] as the operator, who needs no receipts from nodes. Returns its id and its key.
     async fn write_version(&self, token: &str, lock: &Value) -> Value {
         let key = self.key(token, "").await;
         let chunk = blake3::hash(lock.to_string().as_bytes()).to_string();
         let upload = json!({"file_id": FILE, "file_name": "diary", "file_size": 4, "file_hash": format!("enc1-{}-{chunk}", id_of(&key)),
             "chunks": [{"hash": chunk, "size": 20}]});
-        let begun = self
-            .post_as(token, "/uploads", json!({"uploads": [upload]}))
-            .await;
+        let begun = send(&self.operator, "POST", "/uploads", json!({"uploads": [upload]})).await;
         let plan = &begun["results"][0];
         assert!(plan["refusal"].is_null(), "{begun}");
         let stored = json!({"node_ids": plan["chunks"][0]["assigned"], "operation": "add"});
@@ -97,9 +95,13 @@ impl Server {
         )
         .await;
         let commit = json!({"file_id": FILE, "upload_id": plan["upload_id"], "new_version": lock});
-        let committed = self
-            .post_as(token, "/uploads/commit", json!({"uploads": [commit]}))
-            .await;
+        let committed = send(
+            &self.operator,
+            "POST",
+            "/uploads/commit",
+            json!({"uploads": [commit]}),
+        )
+        .await;
         let id = committed["results"][0]["version_id"].as_str();
         json!({"id": id.unwrap_or_else(|| panic!("{committed}")), "key": key, "is_locked": *lock != json!({})})
     }

@@ -269,6 +269,25 @@ async fn release_opens_its_log_after_this_program_was_killed() {
     assert_eq!(node.stop().await, Some(0));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn prefix_from_before_folders_is_named_if_it_covers_a_neighbour() {
+    let mut releases = RELEASED_VERSIONS.into_iter().zip(recorded_releases());
+    // Later releases store whether a prefix was meant to be raw.
+    let (_, release) = releases.find(|(version, _)| *version == 16).unwrap();
+    let root = release.unpack("stopped.tar");
+    let mut node = start(&root.path().join("data")).await;
+    let problem = until("the status names the token", async || {
+        let status = node.rest().get("/api/v1/repair").await.body;
+        let mut problems = status["problems"].as_array()?.iter();
+        problems
+            .find(|problem| problem["kind"] == "wide_prefixes")
+            .cloned()
+    })
+    .await;
+    assert!(problem.to_string().contains("of limited for kept-*"), "{problem}");
+    assert_eq!(node.stop().await, Some(0));
+}
+
 /// Starts on the data of the first release, whose version rises before the replica is ready.
 async fn upgraded(settings: &[&str]) -> (TempDir, TestNode) {
     let root = recorded_releases().next().unwrap().unpack("stopped.tar");

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
-use zephyrfs_tests::{TestNode, until};
+use zephyrfs_tests::until;
 
 use super::network::{Network, file, hash};
 use crate::released::current_release;
@@ -55,39 +55,6 @@ async fn file_on_a_node_without_tickets_is_not_healthy() {
     })
     .await;
     network.end().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn raw_token_is_named_if_it_covers_a_neighbour() {
-    let mut coordinator = TestNode::start().await;
-    let create_token = async |coordinator: &TestNode, name: &str, prefix: &str| {
-        let token = json!({"name": name, "role": "client", "prefixes": [prefix]});
-        let created = coordinator.rest().post("/api/v1/tokens", &token).await;
-        assert!(created.body["token"].is_string(), "{}", created.body);
-    };
-    for (name, prefix) in [("wide", "ana*"), ("folder", "ana/"), ("alone", "ben*")] {
-        create_token(&coordinator, name, prefix).await;
-    }
-    for id in ["ana/diary", "anabel/diary", "ben/diary"] {
-        let file = json!({"file_id": id, "file_name": id, "file_size": 0, "file_hash": "h", "chunks": []});
-        let registered = coordinator.rest().post("/api/v1/files/register", &file).await;
-        assert_eq!(registered.status, 201, "{}", registered.body);
-    }
-
-    // The first search follows a start.
-    coordinator.stop().await;
-    coordinator.start_again().await;
-    let problem = until("the status names the token", async || {
-        let status = coordinator.rest().get("/api/v1/repair").await.body;
-        let mut problems = status["problems"].as_array()?.iter();
-        problems
-            .find(|problem| problem["kind"] == "wide_prefixes")
-            .cloned()
-    })
-    .await;
-    assert_eq!(problem["count"], 1, "{problem}");
-    assert!(problem.to_string().contains("of wide for ana*"), "{problem}");
-    coordinator.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,8 +8,7 @@ use zephyrfs_proto::rest::{
 use super::{Api, ApiCall};
 
 impl Api {
-    /// Returns the keys of up to 1,000 files. A coordinator of 0.19 has no keys, and the call fails with
-    /// [`Cause::UnknownRoute`](crate::Cause::UnknownRoute).
+    /// Returns the keys of up to 1,000 files.
     pub fn file_keys(&self, files: &FileKeysRequest) -> ApiCall<'static, FileKeysResponse> {
         self.call_with(op::FindFileKeys, [], files)
     }

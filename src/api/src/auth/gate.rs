@@ -4,9 +4,10 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, header};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
+use zephyrfs_core::window::{TooOld, check_client};
 use zephyrfs_operations::{Flag, Operation};
 use zephyrfs_runtime::clock;
 use zephyrfs_runtime::networks::Networks;
@@ -261,6 +262,12 @@ impl Gate {
         headers: &HeaderMap,
         token: Option<CheckedToken>,
     ) -> Result<Admitted, Denied> {
+        // Probes and an old relay's checks of its nodes need no permission, and keep working.
+        if !operation.permission.is_nothing()
+            && let Some(Ok(user_agent)) = headers.get(header::USER_AGENT).map(|value| value.to_str())
+        {
+            check_client(user_agent)?;
+        }
         let identity = if operation.has(Flag::Anonymous) {
             Err(Denied::Unknown)
         } else {
@@ -325,10 +332,7 @@ impl Gate {
 }
 
 /// Returns who a client is. A token counts more than a certificate.
-pub(super) fn identify(
-    client: Option<&ClientInfo>,
-    token: Option<CheckedToken>,
-) -> Result<Arc<Identity>, Denied> {
+fn identify(client: Option<&ClientInfo>, token: Option<CheckedToken>) -> Result<Arc<Identity>, Denied> {
     if let Some(CheckedToken(result)) = token {
         return result;
     }
@@ -431,6 +435,9 @@ pub enum Denied {
          or add the address to auth.trusted_networks (AUTH_TRUSTED_NETWORKS) on all replicas"
     )]
     PublicAddress(IpAddr),
+    /// The caller is one of our programs from before the previous release.
+    #[error(transparent)]
+    TooOld(#[from] TooOld),
     /// The client lacks a permission.
     #[error("{caller} must not call {operation}: it needs the role {needed}")]
     Forbidden {
@@ -451,6 +458,8 @@ impl Denied {
                 (StatusCode::UNAUTHORIZED, "unauthenticated")
             }
             Self::Forbidden { .. } | Self::PublicAddress(_) => (StatusCode::FORBIDDEN, "forbidden"),
+            // Old programs would take 403 for a missing permission, and hide the reason.
+            Self::TooOld(_) => (StatusCode::BAD_REQUEST, "program too old"),
             Self::TooManyFailures => (StatusCode::TOO_MANY_REQUESTS, "too many failures"),
             Self::Unavailable | Self::NoKeys(_) | Self::Unconfirmed(_) => {
                 (StatusCode::SERVICE_UNAVAILABLE, "unavailable")

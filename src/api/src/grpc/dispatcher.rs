@@ -158,6 +158,7 @@ fn denial(denied: &Denied) -> Status {
         Denied::Unknown | Denied::InvalidToken(_) | Denied::RevokedCertificate => {
             Status::unauthenticated(denied.to_string())
         }
+        Denied::TooOld(_) => Status::failed_precondition(denied.to_string()),
         Denied::Forbidden { .. } | Denied::PublicAddress(_) => Status::permission_denied(denied.to_string()),
         Denied::TooManyFailures => Status::resource_exhausted(denied.to_string()),
         Denied::Unavailable | Denied::NoKeys(_) | Denied::Unconfirmed(_) => {

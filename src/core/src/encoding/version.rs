@@ -12,8 +12,8 @@ pub struct Version(pub u32);
 impl Version {
     /// The first version, from before versions were counted.
     pub const FIRST: Self = Self(1);
-    /// The oldest version at which replicas take writes, that of release 0.20. Older data is upgraded first.
-    pub const OLDEST_SERVED: Self = Self(17);
+    /// The oldest version at which replicas take writes, that of the [previous release](crate::window). Older data is upgraded first.
+    pub const OLDEST_SERVED: Self = crate::window::OLDEST_DATA_VERSION;
     /// First version with uploads, deleted versions and policies.
     pub const STAGES: Self = Self(10);
     /// First version with authors, prefixes and tickets.

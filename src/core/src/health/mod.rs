@@ -32,7 +32,7 @@ pub use forecast::{Month, add_space_sample, daily_growth};
 pub use history::HistoryFacts;
 pub use keys::{KeyFacts, encryption_needs_consent};
 pub use mass_changes::{MassChange, Suspects, VersionSurvey, subfolder_of};
-pub use nodes::is_nearly_full;
+pub use nodes::{is_nearly_full, nodes_too_old};
 pub use plain::{PlainContent, PlainFacts};
 pub use problem::{Details, ExpiringCertificate, Problem, ProblemKind, Severity};
 pub use replicas::{ReplicaFacts, ReplicaProblem, replica_problems};

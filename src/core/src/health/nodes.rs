@@ -78,6 +78,14 @@ pub fn is_nearly_full(node: &NodeRow, beat: Option<&HeartbeatRow>) -> bool {
     !node.is_removed() && capacity > 0 && used * 100 >= capacity * NEARLY_FULL_PERCENT
 }
 
+/// Returns the nodes that are refused until they are upgraded.
+pub fn nodes_too_old(nodes: &NodeMap) -> Vec<NodeId> {
+    let found = nodes
+        .nodes()
+        .filter(|node| is_needed(node.row) && node.row.is_too_old());
+    found.map(|node| node.id.clone()).collect()
+}
+
 /// A removed or drained node may be switched off.
 pub(super) fn is_needed(node: &NodeRow) -> bool {
     !node.is_removed() && !node.is_drained()
@@ -87,6 +95,9 @@ fn problems_of(node: &NodeRow, nodes: &NodeMap, may_be_gone: bool) -> Vec<Proble
     let mut kinds = Vec::new();
     if !is_needed(node) {
         return kinds;
+    }
+    if node.is_too_old() {
+        kinds.push(ProblemKind::NodesTooOld);
     }
     let disk = &node.disk;
     if nodes.is_asleep(node) {
@@ -143,7 +154,10 @@ fn is_doubted(node: NodeLiveness<'_>, problems: &[ProblemKind], facts: &Facts<'_
         None => problems.iter().any(|kind| {
             matches!(
                 kind,
-                ProblemKind::NodesInDoubt | ProblemKind::SharedId | ProblemKind::NodesWithoutTickets
+                ProblemKind::NodesInDoubt
+                    | ProblemKind::SharedId
+                    | ProblemKind::NodesTooOld
+                    | ProblemKind::NodesWithoutTickets
             )
         }),
     }

@@ -71,6 +71,7 @@ problem_kinds! {
     UnderReplicated, "under_replicated", Warning;
     PoorlySpread, "poorly_spread", Warning;
     RepairPaused, "repair_paused", Warning;
+    NodesTooOld, "nodes_too_old", Warning;
     NodesWithoutTickets, "nodes_without_tickets", Warning;
     NodesDead, "nodes_dead", Warning;
     NodesUnreachable, "nodes_unreachable", Warning;

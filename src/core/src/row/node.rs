@@ -232,6 +232,11 @@ impl NodeRow {
         self.kind().serves_only_http() && !self.capabilities.contains_key(TICKETS) && self.serves_https()
     }
 
+    /// Returns true if the node runs a `store` from before the [window](crate::window), whose heartbeats are refused.
+    pub fn is_too_old(&self) -> bool {
+        crate::window::check_node(&self.capabilities).is_err()
+    }
+
     /// Returns true if the node makes, stores, verifies and decodes shards.
     pub fn handles_shards(&self) -> bool {
         self.kind().verifies() && self.capabilities.contains_key(SHARDS)

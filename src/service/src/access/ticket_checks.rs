@@ -14,7 +14,7 @@ use crate::base::{RequestContext, ServiceError, local};
 const SELF_MADE_PREFIX: &str = "zft_";
 
 /// Nodes before 0.13 name neither themselves nor the chunk.
-const NODE_IS_TOO_OLD: &str = "this storage node is too old to check tickets; upgrade it to 0.19 or later";
+const NODE_IS_TOO_OLD: &str = "this storage node is too old to check tickets; upgrade it";
 
 /// Answer to a storage node that asks about a client.
 #[derive(Debug, Clone, PartialEq, Eq)]

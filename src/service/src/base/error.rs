@@ -7,6 +7,7 @@ use zephyrfs_core::Rejection;
 use zephyrfs_core::drains::Shortfall;
 use zephyrfs_core::id::{ChunkId, NodeId};
 use zephyrfs_core::units::{AppliedIndex, ByteSize};
+use zephyrfs_core::window::TooOld;
 
 /// An invalid value in a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -329,6 +330,13 @@ pub enum ServiceError {
 impl From<InvalidField> for ServiceError {
     fn from(field: InvalidField) -> Self {
         Self::Invalid(field)
+    }
+}
+
+impl From<TooOld> for ServiceError {
+    fn from(refusal: TooOld) -> Self {
+        let reason = refusal.to_string();
+        Self::ClusterRefused { reason }
     }
 }
 

@@ -5,9 +5,9 @@ mod files;
 mod history;
 mod mass_changes;
 mod neighbours;
+mod old_nodes;
 mod plain;
 mod summary;
-mod tickets;
 mod why;
 
 use std::sync::Arc;

@@ -13,6 +13,7 @@ use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::capability::CLUSTER_ID;
 use zephyrfs_core::row::{HeartbeatRow, NodeRow, NodeStatus};
 use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::window;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_runtime::clock;
 use zephyrfs_runtime::json_field::json;
@@ -108,6 +109,7 @@ impl Nodes {
             capacity,
             mut capabilities,
         } = registration;
+        window::check_node(&capabilities)?;
         context
             .scope
             .check_outsider(node.as_ref().map_or("", NodeId::as_str))?;

@@ -415,17 +415,12 @@ impl agent::Node for Member {
         });
         let traffic = node.traffic.report();
         *self.reported.lock() = traffic;
-        let has_changed = traffic.differs_much_from(offer.traffic) || profile != offer.profile;
         let beat = wire::NodeHeartbeatRequest {
             node_id: node.id(),
             stats,
             connectivity: Some(profile.connectivity(traffic)),
         };
         match send_heartbeat(node, beat, offer.number).await {
-            // The cluster still has the data version of 0.19.
-            Ok(response) if response.success && has_changed && !response.records_connectivity => {
-                return Heartbeat::MustRegister;
-            }
             Ok(response) if response.success => {
                 node.metrics.heartbeats.inc();
                 self.set_interval(response.heartbeat_interval_ms);

@@ -104,13 +104,6 @@ impl TrafficReport {
             month: month.filter(|month| month.limit > 0).map(MonthlyTraffic::rounded),
         }
     }
-
-    /// Returns true if a change is worth a registration, for a coordinator that takes none from heartbeats.
-    pub(crate) fn differs_much_from(self, other: Self) -> bool {
-        let ends_background =
-            |report: Self| report.month.is_some_and(|month| month.left_for_background() == 0);
-        self.allowance != other.allowance || ends_background(self) != ends_background(other)
-    }
 }
 
 /// The month's traffic does not allow a transfer.

@@ -4,7 +4,7 @@ use super::Finding;
 use crate::health::ProblemKind::{
     self, BackupsFailing, DiskFault, DiskLost, DrainsBlocked, FilesLost, FilesUnavailable, HealthUnknown,
     HistoryTakesSpace, MassChange, NoSurvivingBackup, NodesAsleep, NodesBehind, NodesDead, NodesFull,
-    NodesUnreachable, PoorlySpread, RepairLacksRoom, SpaceHeldForBackup, SpaceLow, SpaceRunsOut,
+    NodesTooOld, NodesUnreachable, PoorlySpread, RepairLacksRoom, SpaceHeldForBackup, SpaceLow, SpaceRunsOut,
     TrafficRunsOut, UnderReplicated, UploadsFail, UploadsFailDuringSleep, VersionsLost, VersionsUnavailable,
 };
 use crate::row::Incident;
@@ -21,6 +21,7 @@ const OF_MISSING_NODE: &[ProblemKind] = &[
 /// Causes, with the consequences that need no message of their own at first.
 const CONSEQUENCES: &[(ProblemKind, &[ProblemKind])] = &[
     (NodesDead, OF_MISSING_NODE),
+    (NodesTooOld, OF_MISSING_NODE),
     (NodesUnreachable, OF_MISSING_NODE),
     (DiskFault, OF_MISSING_NODE),
     (DiskLost, OF_MISSING_NODE),

@@ -157,6 +157,12 @@ fn rows_of_nodes() -> Vec<Row> {
         ),
         row(with(store("a").removed()), []),
         row(
+            with(store("a").capability("host", "a").capability("ticket-sizes", "1")),
+            [
+                "nodes_too_old, 1: Storage nodes are refused, because their `store` is older than the previous release: a",
+            ],
+        ),
+        row(
             with(super::with_https("a")),
             [
                 "nodes_without_tickets, 1: Storage nodes are too old to check tickets, so their copies cannot be read: a",

@@ -161,6 +161,9 @@ impl ProblemKind {
             Self::UnderReplicated => "Chunks stay under-replicated",
             Self::PoorlySpread => "Chunks have their copies in too few failure domains",
             Self::RepairPaused => "Repair is paused",
+            Self::NodesTooOld => {
+                "Storage nodes are refused, because their `store` is older than the previous release"
+            }
             Self::NodesWithoutTickets => {
                 "Storage nodes are too old to check tickets, so their copies cannot be read"
             }
@@ -299,9 +302,12 @@ impl ProblemKind {
                  fsck --unhealthy`."
             }
             Self::RepairPaused => "Lost copies are not replaced until you run `coordinator repair resume`.",
+            Self::NodesTooOld => {
+                "Have their owners upgrade `store`, and keep the disks: the copies count again when a node returns. To read them \
+                 sooner, roll the replicas back to the previous release."
+            }
             Self::NodesWithoutTickets => {
-                "Upgrade `store` on them, or decommission them. Other node programs need the capability `tickets`. \
-                 Until then, an upgrade from 0.19 keeps its data version, so that you can roll back."
+                "Upgrade `store` on them, or decommission them. Other node programs need the capability `tickets`."
             }
             Self::NodesDead => {
                 "Start the node, or remove it with `coordinator node decommission ID`. A node whose access was revoked \

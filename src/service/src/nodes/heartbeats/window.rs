@@ -15,6 +15,7 @@ use zephyrfs_core::engine::{At, Freshness, KnownNode};
 use zephyrfs_core::id::NodeId;
 use zephyrfs_core::row::{ClusterRow, HeartbeatRow, NodeRow, NodeStats, ObservedState};
 use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_core::window::check_node;
 use zephyrfs_core::{ReadSet, Rejection, View};
 use zephyrfs_runtime::clock;
 
@@ -139,9 +140,10 @@ impl<'a> Window<'a> {
         for (beat, known) in beats.into_iter().zip(value) {
             match known {
                 Some(known)
-                    if self
-                        .check(&beat.node, &known.row, index, cluster.as_ref())
-                        .is_ok() =>
+                    if !known.row.is_too_old()
+                        && self
+                            .check(&beat.node, &known.row, index, cluster.as_ref())
+                            .is_ok() =>
                 {
                     self.admit(beat, &known);
                 }
@@ -182,6 +184,8 @@ impl<'a> Window<'a> {
         let Some(row) = view.nodes.get(id) else {
             return Err(rejected(Rejection::NodeNotFound { node: id.clone() }));
         };
+        // The node keeps its row and its copies, as in an outage.
+        check_node(&row.capabilities)?;
         self.check(id, row, index, view.cluster.as_ref())
             .map_err(rejected)?;
         Ok(KnownNode {

@@ -23,6 +23,7 @@ const SECTIONS = {
   nodes_in_reserve: "#nodes",
   nodes_keep_returning: "#nodes",
   nodes_unreachable: "#nodes",
+  nodes_too_old: "#nodes",
   nodes_without_tickets: "#nodes",
   shared_address: "#nodes",
   shared_id: "#nodes",

@@ -1,9 +1,9 @@
-//! Names the storage nodes that check no tickets, and keeps a rollback possible while there are any.
+//! Names the storage nodes that are too old, and keeps a rollback possible while there are any.
 
 use std::time::Duration;
 
 use zephyrfs_core::encoding::Version;
-use zephyrfs_core::health::{ProblemKind, first_names, nodes_without_tickets};
+use zephyrfs_core::health::{ProblemKind, first_names, nodes_too_old};
 use zephyrfs_core::upgrade::UpgradeGate;
 
 use super::Health;
@@ -19,16 +19,16 @@ impl Health {
         loop {
             match self.placement.cached_node_map(None).await {
                 Ok(node_map) => {
-                    let found = nodes_without_tickets(&node_map);
+                    let found = nodes_too_old(&node_map);
                     let nodes = (!found.is_empty()).then(|| first_names(&found));
                     if nodes.is_some() && found != named {
-                        let advice = ProblemKind::NodesWithoutTickets.advice();
-                        tracing::error!(nodes, advice, "Storage nodes are too old to check tickets");
+                        let advice = ProblemKind::NodesTooOld.advice();
+                        tracing::error!(nodes, advice, "Storage nodes are too old for this release");
                     }
                     named = found;
                     gate.hold(nodes.map(|nodes| {
                         format!(
-                            "upgrade or decommission the storage nodes that check no tickets: {nodes}; until then, you can \
+                            "upgrade or decommission the storage nodes that are too old: {nodes}; until then, you can \
                              roll back to the previous release"
                         )
                     }));
@@ -36,7 +36,7 @@ impl Health {
                         return;
                     }
                 }
-                Err(error) => tracing::debug!(%error, "Cannot look for storage nodes without tickets"),
+                Err(error) => tracing::debug!(%error, "Cannot look for old storage nodes"),
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
