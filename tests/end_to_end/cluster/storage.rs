@@ -122,9 +122,7 @@ async fn lost_storage_nodes_are_repaired_across_leader_change() {
     until_replicated(&nodes, "the remaining files keep all copies").await;
     assert_eq!(nodes.violations(), Vec::<String>::new());
     drop(nodes);
-    // No heartbeat is recorded during the election. If that takes long, all nodes are late, and repair rightly stops until
-    // their next heartbeats. A stop because of the lost nodes would have lasted, and failed the waits above.
-    cluster.end_allowing_errors(&["Repair stopped"]).await;
+    cluster.end().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
