@@ -63,7 +63,7 @@ impl StoredFile {
     /// Writes a range of bytes, as far as the file has them, and returns their number.
     ///
     /// Each byte is verified before it is written. The nodes send little more than the range, but whole frames of 1 MiB if the
-    /// file is encrypted, and whole chunks if they are older than 0.19. A chunk above 32 MiB may wait in a temporary file.
+    /// file is encrypted, and whole chunks if they cannot prove ranges. A chunk above 32 MiB may wait in a temporary file.
     /// An id of 64 hex digits is only compared with the content if the range is the whole file.
     ///
     /// # Errors

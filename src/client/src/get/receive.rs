@@ -146,7 +146,7 @@ impl<B: ChunkBuffer> Receiver<B> {
         chunk: &StoredChunk,
     ) -> Result<Received<B>, ClientError> {
         let unfinished = self.unfinished.take();
-        // Older nodes send the whole chunk, whatever they were asked for.
+        // Nodes that cannot prove ranges send the whole chunk, whatever they were asked for.
         match (source.download.part().clone(), unfinished) {
             (ChunkPart::From(_), Some(verifier)) => self.receive_whole(source, chunk, verifier).await,
             (ChunkPart::Proven(range), _) => {

@@ -37,7 +37,7 @@ pub struct ChunkCounts {
     pub draining_by_wanted: BTreeMap<u8, u64>,
     /// For each level of a [`Spread`], the chunks of current files by the number of domains with a readable copy.
     pub by_spread: [BTreeMap<u8, u64>; Spread::LEVELS],
-    /// Followers of release 0.19 trust the counts only if this is true.
+    /// Unused, but replicas of 0.20 expect it in the encoded report.
     pub has_spread: bool,
     /// Chunks of current files that have all their copies, but in fewer failure domains than the network offers.
     pub poorly_spread: u64,

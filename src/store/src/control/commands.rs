@@ -81,7 +81,7 @@ impl Location {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CommandError {
-    #[error("no node is running in {}, or it is older than 0.19; start it, or name its directory with --data", .0.display())]
+    #[error("no node is running in {}; start it, or name its directory with --data", .0.display())]
     NotRunning(PathBuf),
     #[error("cannot read {}: {source}; run this command with sudo, or as the node's user", path.display())]
     Unreadable { path: PathBuf, source: io::Error },

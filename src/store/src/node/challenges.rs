@@ -58,7 +58,7 @@ impl Examination {
             .challenge(&source.address, &chunk, self.challenge, &self.sample)
             .await?;
         let mut download = node.traffic.meter(download, &source.address);
-        // An older node knows no challenges.
+        // Other node programs may know no challenges.
         if !download.is_proven() {
             return check_content(download, self.id).await;
         }
