@@ -507,6 +507,26 @@ async fn copy_that_would_be_public_is_refused_unless_it_is_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn deleted_version_does_not_become_public_by_a_move() {
+    let network = StorageNetwork::start(2).await;
+    network.create_all(&["diary"]);
+    network.ask("file put @diary --id diary").await;
+    network.ask("file delete diary").await;
+    network.ask("policy set site --public on").await;
+    let version = network.ask("file list diary --deleted").await["items"][0]["version"].take();
+
+    let source = json!({"file_id": "diary", "version": version});
+    let mut request = json!({"file_id": "site/diary", "sources": [source], "remove_sources": true});
+    let refused = network.rest().post("/api/v1/compositions", &request).await;
+    assert_eq!(refused.status, 409, "{}", refused.body);
+    assert!(network.ids().await.is_empty());
+    request["allow_weaker_policy"] = json!(true);
+    network.rest().post("/api/v1/compositions", &request).await;
+    assert_eq!(network.ids().await, ["site/diary"]);
+    network.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn gateway_without_a_key_adds_no_plain_file_to_an_encrypted_folder() {
     let network = StorageNetwork::start(2).await;
     network.create_key("key").await;

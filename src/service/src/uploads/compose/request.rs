@@ -73,7 +73,12 @@ impl Composition {
     pub(super) fn copied_positions(&self) -> Vec<usize> {
         let command = &self.command;
         let target = command.target.public();
-        let is_copied = |at: &usize| !command.removes_sources && command.sources[*at].file.public() != target;
+        let is_copied = |at: &usize| {
+            let file = &command.sources[*at].file;
+            // A version is history, so it stays even if the request asks to remove its sources.
+            let stays = !command.removes_sources || file.stage() == Stage::Deleted;
+            stays && file.public() != target
+        };
         (0..command.sources.len()).filter(is_copied).collect()
     }
 }
