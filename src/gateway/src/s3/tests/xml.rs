@@ -62,7 +62,7 @@ fn times_are_in_utc_with_milliseconds() {
     for (seconds, expected) in [
         (0, "1970-01-01T00:00:00.000Z"),
         (1_369_353_661, "2013-05-24T00:01:01.000Z"),
-        (i64::MAX, "1970-01-01T00:00:00.000Z"),
+        (i64::MAX, "9999-12-31T23:59:59.999Z"),
     ] {
         assert_eq!(
             elements(Xml::default().time("T", seconds)),
