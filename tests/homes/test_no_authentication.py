@@ -81,7 +81,8 @@ def test_own_subnet_counts_as_private(internet):
 def test_upgrade_keeps_registered_nodes_admitted(internet):
     server, rented, stranger = (Server(internet, name) for name in ("server", "rented", "stranger"))
     behind_nat = at_home(internet, "home")
-    released = start_coordinator(server, binaries=RELEASED)
+    # The nodes join while their addresses are trusted. The upgraded coordinator has no settings.
+    released = start_coordinator(server, {"AUTH_MODE": "off", "AUTH_TRUSTED_NETWORKS": "0.0.0.0/0"}, RELEASED)
     name = internet.register_name("rented", [rented.ip])
     for store in (
         start_store(rented, server.ip, "--id=store-1", f"--advertise={name}:9000", "--heartbeat=1s"),
