@@ -190,9 +190,9 @@ async fn assert_network_upgrades(database: Option<String>, empty: (&str, &str)) 
 async fn assert_release_opens_only_its_version(cluster: &mut TestCluster, old: &Path) {
     let replica = cluster.replica_mut("c");
     assert_eq!(replica.stop().await, Some(0));
-    let directory = TempDir::new().unwrap();
-    let dump = directory.path().join("dump");
     for (program, succeeds) in [(Some(old), !VERSION_RISES), (None, true)] {
+        let directory = TempDir::new().unwrap();
+        let dump = directory.path().join("dump");
         replica.set_program(program, &[]);
         let exported = replica.command(&["export", dump.to_str().unwrap()]).await;
         assert_eq!(exported.code == Some(0), succeeds, "{exported:?}");

@@ -84,8 +84,11 @@ async fn old_node_is_named_and_keeps_the_only_copies_until_it_is_upgraded() {
         node_id: "n1".to_owned(),
         ..NodeHeartbeatRequest::default()
     };
-    let refusal = node.grpc().await.node_heartbeat(beat).await.unwrap_err();
-    assert!(refusal.message().contains(REFUSAL), "{refusal:?}");
+    let refusal = node.grpc().await.node_heartbeat(beat).await.unwrap().into_inner();
+    assert!(
+        !refusal.success && refusal.message.contains(REFUSAL),
+        "{refusal:?}"
+    );
     assert_eq!(register(&rest, "n1", &[]).await.status, 409);
 
     let status = async || run_to_end("coordinator", &["status", "--endpoint", rest.base()], &[]).await;
@@ -99,7 +102,6 @@ async fn old_node_is_named_and_keeps_the_only_copies_until_it_is_upgraded() {
         "the status names the node, and its file as unavailable",
         async || {
             let output = status().await;
-
             let found: Value = serde_json::from_str(&output.stdout).unwrap_or_default();
             assert_ne!(found["summary"]["can_read"]["grade"], "good", "{found}");
             let is_named =

@@ -81,6 +81,10 @@ async fn cluster_of_the_last_release_gets_lasting_certificates_while_it_runs() {
     let list_as = |folder: &str, user: &str| {
         format!("coordinator file list --cert-file {folder}/{user}.crt --key-file before/{user}.key")
     };
+    until("the revocation applies", async || {
+        site.shell.run(&list_as("before", "thief")).await.err()
+    })
+    .await;
     for folder in ["before", "cluster/ca"] {
         site.shell.ask(&list_as(folder, "ana")).await;
         let refusal = site.shell.run(&list_as(folder, "thief")).await.unwrap_err();
