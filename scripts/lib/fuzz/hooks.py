@@ -25,6 +25,9 @@ def before_call(context: Any, case: Any, kwargs: dict[str, Any]) -> None:
     # Generated idempotency keys repeat, and a key that is reused for another request is rejected.
     if "Idempotency-Key" in (case.headers or {}):
         case.headers["Idempotency-Key"] = new_name()
+    # Its coverage phase finds no value in quotes, and then takes an invalid one for a valid request.
+    if not (case.headers or {}).get("If-Match", '"').startswith('"'):
+        case.headers["If-Match"] = '"abc"'
     follow_rules_of_query(case)
     if not isinstance(case.body, dict):
         return
