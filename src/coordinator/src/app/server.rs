@@ -92,9 +92,7 @@ pub(super) async fn run(
     }
     let serving = async {
         opened.wait_until_ready().await?;
-        if config.is_secure() {
-            hold_upgrade_for_old_nodes(&parts, &service, upgrade_gate.clone());
-        }
+        hold_upgrade_for_old_nodes(&parts, &service, upgrade_gate.clone());
         let backups = Arc::clone(&service.backups);
         jobs.start(UpgradeBackup::new(
             backups,
