@@ -511,6 +511,7 @@ async fn deleted_version_does_not_become_public_by_a_move() {
     let network = StorageNetwork::start(2).await;
     network.create_all(&["diary"]);
     network.ask("file put @diary --id diary").await;
+    network.ask("policy set / --keep-deleted 1h").await;
     network.ask("file delete diary").await;
     network.ask("policy set site --public on").await;
     let version = network.ask("file list diary --deleted").await["items"][0]["version"].take();
