@@ -27,6 +27,9 @@ use crate::tests::process::Process;
 /// Keepalive timeout of servers.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Time until a connection attempt without a response is repeated.
+const FIRST_RETRANSMISSION: Duration = Duration::from_secs(1);
+
 /// Maximum number of buffered messages per stream and direction.
 const WINDOW: usize = 32;
 
@@ -180,6 +183,24 @@ impl Connection {
 }
 
 impl Link {
+    /// Finds the process at the address. Like TCP, it asks a silent host again, in growing intervals.
+    async fn find_endpoint(&self) -> Result<Endpoint, PeerError> {
+        let deadline = now() + self.timeout;
+        let mut interval = FIRST_RETRANSMISSION;
+        let reason = loop {
+            match self.network.find(&self.host, &self.address) {
+                Lookup::Listening(endpoint) => return Ok(endpoint),
+                Lookup::Refused => break "connection refused",
+                Lookup::NoResponse => SimRuntime::sleep_until(deadline.min(now() + interval)).await,
+            }
+            if now() >= deadline {
+                break "no answer";
+            }
+            interval *= 2;
+        };
+        Err(PeerError::Unreachable(format!("{}: {reason}", self.address)))
+    }
+
     /// Connects if necessary, and delivers the start of a call.
     async fn connect(&self) -> Result<(Connection, Arc<dyn PeerService>), PeerError> {
         SimRuntime::sleep(self.network.delay()).await;
@@ -187,19 +208,7 @@ impl Link {
             host,
             process,
             service,
-        } = match self.network.find(&self.host, &self.address) {
-            Lookup::Listening(endpoint) => endpoint,
-            Lookup::Refused => {
-                return Err(PeerError::Unreachable(format!(
-                    "{}: connection refused",
-                    self.address
-                )));
-            }
-            Lookup::NoResponse => {
-                SimRuntime::sleep(self.timeout).await;
-                return Err(PeerError::Unreachable(format!("{}: no answer", self.address)));
-            }
-        };
+        } = self.find_endpoint().await?;
         let connection = Connection {
             link: self.clone(),
             to: host,
