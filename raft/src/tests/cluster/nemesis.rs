@@ -15,6 +15,10 @@ use super::{each_seed, run};
 
 const CLIENTS: u64 = 4;
 
+/// A run in which no more writes have succeeded shows nothing.
+const MIN_WRITES: usize = 20;
+const MAX_ROUNDS: u64 = 3;
+
 /// Maximum time after the last fault until writes are acknowledged: a restart, an election, and a timeout.
 const RECOVERY: Duration = Duration::from_secs(6);
 
@@ -63,6 +67,20 @@ impl Faults {
             sim.network.cut(from, to);
         }
         self.later(sim, 4_000, Undo::RestoreLinks(links));
+    }
+
+    /// Injects faults, and reverts them, at random times.
+    async fn inject_for(&mut self, sim: &mut Simulation, duration: Duration) {
+        let until = now() + duration;
+        while now() < until {
+            let pause = random_below(sim.random(), 700);
+            let wake = now() + Duration::from_millis(pause);
+            while now() < wake {
+                sim.advance(Duration::from_millis(20)).await;
+                self.undo_due(sim, false).await;
+            }
+            self.inject(sim).await;
+        }
     }
 
     async fn inject(&mut self, sim: &mut Simulation) {
@@ -158,25 +176,22 @@ async fn run_with_faults(seed: u64, replicas: usize, duration: Duration) -> Faul
     sim.wait_ready(Duration::from_secs(30)).await;
     register_nodes(&sim).await;
     let history = CallHistory::default();
-    for number in 0..CLIENTS {
-        let client = Client::new(seed, number + 1, sim.replicas(), history.clone());
-        drop(SimRuntime::spawn(client.work(duration)));
-    }
     let mut faults = Faults { pending: Vec::new() };
-    let until = now() + duration;
-    while now() < until {
-        let pause = random_below(sim.random(), 700);
-        let wake = now() + Duration::from_millis(pause);
-        while now() < wake {
-            sim.advance(Duration::from_millis(20)).await;
-            faults.undo_due(&mut sim, false).await;
+    // Some seeds leave the cluster without a quorum for most of a round. They go on until there is something to check.
+    for round in 0..MAX_ROUNDS {
+        for number in 1..=CLIENTS {
+            let client = Client::new(seed, round * CLIENTS + number, sim.replicas(), history.clone());
+            drop(SimRuntime::spawn(client.work(duration)));
         }
-        faults.inject(&mut sim).await;
+        faults.inject_for(&mut sim, duration).await;
+        if history.decided() > MIN_WRITES {
+            break;
+        }
     }
     faults.undo_due(&mut sim, true).await;
     sim.network.restore_all();
     let log = assert_recovers(seed, &mut sim, &history).await;
-    assert!(history.decided() > 20, "too few writes succeeded");
+    assert!(history.decided() > MIN_WRITES, "too few writes succeeded");
     FaultRun {
         log,
         history,
