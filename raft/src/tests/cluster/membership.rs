@@ -71,17 +71,16 @@ pub(super) async fn assert_writable_everywhere(sim: &Simulation, seed: u64) {
 
 #[test]
 fn change_waits_until_a_new_leader_has_committed_an_entry() {
-    each_seed(0..2, |seed| async move {
+    each_seed(0..8, |seed| async move {
         let (sim, first) = ready(seed, 3).await;
-        let next = follower(&sim, &first);
-        // Heartbeats are answered at once, but the first entry of the new term takes a while.
+        // The followers then often answer the new leader before they have stored its first entry.
         for name in sim.names() {
-            sim.slow_disk(&name, 50);
+            sim.slow_disk(&name, 25);
         }
-        let transfer = ClusterChange::TransferLeader {
-            to: Some(next.clone()),
-        };
-        change(&sim, &first, transfer).await.unwrap();
+        change(&sim, &first, ClusterChange::TransferLeader { to: None })
+            .await
+            .unwrap();
+        let next = sim.status(&first).leader.unwrap();
         change(&sim, &next, remove(&first)).await.unwrap();
         assert_eq!(voters(&sim, &next).len(), 2);
     });
