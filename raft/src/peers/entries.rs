@@ -52,8 +52,8 @@ struct StreamState {
     limit: Arc<Mutex<BatchLimit>>,
     /// Holds one permit unless a limited batch is unacknowledged.
     acknowledged: Semaphore,
-    /// The entries that the follower needs next are purged.
-    is_purged: AtomicBool,
+    /// The entry that the follower needs next cannot be read.
+    is_damaged: AtomicBool,
     unacknowledged: Unacknowledged,
 }
 
@@ -87,7 +87,7 @@ impl<R: AsyncRuntime> PeerLink<R> {
         let state = Arc::new(StreamState {
             limit: Arc::clone(&self.limit),
             acknowledged: Semaphore::new(1),
-            is_purged: AtomicBool::new(false),
+            is_damaged: AtomicBool::new(false),
             unacknowledged: Unacknowledged::new(self.log.meter().clone(), self.peer.name.clone()),
         });
         // Otherwise a request that waits for an acknowledgement would keep the stream open after its replies are dropped.
@@ -112,14 +112,14 @@ impl<R: AsyncRuntime> PeerLink<R> {
             }
             result.map_err(rpc_error::<R>)
         });
-        // Without an error, openraft keeps reading purged entries and never sends a snapshot.
-        let purged = futures::stream::iter([at_end]).filter_map(|state| {
+        // Without an error, openraft keeps reading the damaged entry, and postpones its purge and the snapshot for ever.
+        let damage = futures::stream::iter([at_end]).filter_map(|state| {
             let error =
-                || PeerError::Broken("entries for this follower are purged; it needs a snapshot".to_owned());
-            let is_purged = state.is_purged.load(Ordering::Relaxed);
-            std::future::ready(is_purged.then(|| Err(rpc_error::<R>(error()))))
+                || PeerError::Broken("an entry for this follower is damaged; it needs a snapshot".to_owned());
+            let is_damaged = state.is_damaged.load(Ordering::Relaxed);
+            std::future::ready(is_damaged.then(|| Err(rpc_error::<R>(error()))))
         });
-        Ok(Box::pin(replies.chain(purged)))
+        Ok(Box::pin(replies.chain(damage)))
     }
 
     /// Splits openraft's requests into batches. Ending this stream early makes openraft start another.
@@ -147,9 +147,8 @@ impl<R: AsyncRuntime> PeerLink<R> {
                     None => input.next().await?,
                 };
                 let next = request.prev_log_id.map_or(0, |previous| previous.index + 1);
-                let is_missing = Some(next) <= log.purged_index() || Some(next) == log.damaged_index();
-                if request.entries.is_empty() && is_missing {
-                    state.is_purged.store(true, Ordering::Relaxed);
+                if request.entries.is_empty() && Some(next) == log.damaged_index() {
+                    state.is_damaged.store(true, Ordering::Relaxed);
                     return None;
                 }
                 let batch = limit.take_batch::<R>(&mut request);
