@@ -24,7 +24,9 @@ impl Release {
     /// Parses a version such as `0.20.1`.
     fn parse(version: &str) -> Option<Self> {
         let mut numbers = version.splitn(3, '.').map(|number| number.parse().ok());
-        let (major, minor, _patch) = (numbers.next()??, numbers.next()??, numbers.next()??);
+        let major = numbers.next()??;
+        let minor = numbers.next()??;
+        let _patch = numbers.next()??;
         Some(Self(major, minor))
     }
 }

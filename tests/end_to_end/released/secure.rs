@@ -118,7 +118,8 @@ impl Server {
         post("/users", json!({"name": "ben", "is_read_only": true})).await;
         let create_key =
             async |name: &str| post("/users/ana/credentials", json!({"name": name, "kind": "s3_key"})).await;
-        let (valid, revoked) = (create_key("backup").await, create_key("lost").await);
+        let valid = create_key("backup").await;
+        let revoked = create_key("lost").await;
         let path = format!("/tokens/{}", revoked["credential"]["id"].as_str().unwrap());
         send(&self.operator, "DELETE", &path, json!({})).await;
 
@@ -209,7 +210,8 @@ async fn assert_state_comes_back(release: &Release, storage: (&str, &str)) {
 #[tokio::test(flavor = "multi_thread")]
 async fn users_keys_versions_and_locks_of_releases_come_back() {
     for release in secure_releases() {
-        let (killed, imported) = (release.unpack("killed.tar"), release.import().await);
+        let killed = release.unpack("killed.tar");
+        let imported = release.import().await;
         for data in [&killed.path().join("data"), imported.data.path()] {
             let storage = ("DATA_PATH", data.to_str().unwrap());
             assert_eq!(Rows::exported(storage).await, imported.rows, "{release}");
