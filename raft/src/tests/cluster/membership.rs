@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use openraft::type_config::AsyncRuntime;
 use zephyrfs_core::engine::{ClusterChange, ClusterError, Engine};
 use zephyrfs_core::event::ClusterChanged;
 
@@ -11,6 +12,7 @@ use super::each_seed;
 use super::reported_changes::ReportedChanges;
 use super::simulation::{Crash, Simulation, random_below};
 use super::workload::{CallHistory, Client, register_nodes};
+use crate::tests::runtime::{Preemption, SimRuntime};
 
 const LONG: Duration = Duration::from_secs(30);
 
@@ -71,17 +73,31 @@ pub(super) async fn assert_writable_everywhere(sim: &Simulation, seed: u64) {
 
 #[test]
 fn change_waits_until_a_new_leader_has_committed_an_entry() {
-    each_seed(0..8, |seed| async move {
+    each_seed(0..2, |seed| async move {
         let (sim, first) = ready(seed, 3).await;
-        // The followers then often answer the new leader before they have stored its first entry.
+        sim.advance(Duration::from_secs(1)).await;
+        let next = follower(&sim, &first);
+        // Its heartbeats are answered long before its first entry is sent.
         for name in sim.names() {
-            sim.slow_disk(&name, 25);
+            let preemption = Preemption::new(0, Duration::from_millis(600));
+            sim.network.preempt_entries(&next, &name, &preemption);
         }
-        change(&sim, &first, ClusterChange::TransferLeader { to: None })
-            .await
-            .unwrap();
-        let next = sim.status(&first).leader.unwrap();
-        change(&sim, &next, remove(&first)).await.unwrap();
+        let transfer = ClusterChange::TransferLeader {
+            to: Some(next.clone()),
+        };
+        let steps = [(&first, transfer), (&next, remove(&first))];
+        let calls = steps.map(|(at, step)| {
+            sim.call(at, |engine| {
+                Box::pin(async move { engine.change_cluster(step, LONG).await })
+            })
+        });
+        // As a task, because a preemption holds up the test itself.
+        let changed = SimRuntime::spawn(async move {
+            for call in calls {
+                call.await.unwrap().unwrap();
+            }
+        });
+        changed.await.unwrap();
         assert_eq!(voters(&sim, &next).len(), 2);
     });
 }
