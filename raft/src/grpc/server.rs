@@ -4,8 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
@@ -39,8 +40,29 @@ pub async fn serve_peers<C>(
     stop: impl Future<Output = ()> + Send,
 ) -> Result<(), tonic::transport::Error>
 where
-    C: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
+    C: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    let connections = connections.map_ok(|connection| Box::new(connection) as Box<dyn Connection>);
+    serve(connections.boxed(), service, Box::pin(stop)).await
+}
+
+/// A connection of any kind, so that the server is compiled in this crate.
+trait Connection: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<C: AsyncRead + AsyncWrite + Unpin + Send> Connection for C {}
+
+impl Connected for Box<dyn Connection> {
+    type ConnectInfo = ();
+
+    fn connect_info(&self) {}
+}
+
+#[inline(never)]
+fn serve<'a>(
+    connections: BoxStream<'a, io::Result<Box<dyn Connection>>>,
+    service: Arc<dyn PeerService>,
+    stop: BoxFuture<'a, ()>,
+) -> BoxFuture<'a, Result<(), tonic::transport::Error>> {
     let service = PeersServer::new(PeerServer(service))
         .max_decoding_message_size(MAX_MESSAGE)
         .max_encoding_message_size(MAX_MESSAGE);
@@ -54,7 +76,7 @@ where
         .http2_keepalive_timeout(Some(KEEPALIVE))
         .add_service(service)
         .serve_with_incoming_shutdown(connections, stop)
-        .await
+        .boxed()
 }
 
 /// Passes requests of peers to this replica.

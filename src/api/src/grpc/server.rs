@@ -1,12 +1,10 @@
 //! Starts and stops the gRPC server.
 
-use std::convert::Infallible;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Bytes;
-use axum::http::{Request, Response};
+use axum::http::Request;
+use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
@@ -16,7 +14,7 @@ use tonic::transport::Server;
 use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::server::HealthReporter;
-use tower::Layer;
+use tower::Layer as _;
 use tracing::warn;
 use zephyrfs_proto::coordinator::coordinator_service_server::CoordinatorServiceServer;
 use zephyrfs_server::Listener;
@@ -33,6 +31,7 @@ use crate::auth::Gate;
 use crate::connections::incoming;
 use crate::health::HealthChecks;
 use crate::memory::BodyMemory;
+use crate::metrics::GrpcRequestsLayer;
 
 /// Options of the gRPC server.
 #[derive(Clone)]
@@ -110,33 +109,37 @@ pub enum ServeError {
 }
 
 /// Serves until `shutdown`, then waits up to [`Options::drain`] for requests to finish. The gRPC health service reports
-/// the readiness of `checks`, and connections are closed while it is not ready. `around` is the outermost layer; it sees every request first and every response last, for
-/// metrics.
+/// the readiness of `checks`, and connections are closed while it is not ready. `metrics` is the outermost layer, so it
+/// sees every request first and every response last.
 ///
 /// # Errors
 /// [`ServeError`].
-pub async fn serve<L, B>(
-    listener: impl Into<Listener>,
+#[inline(never)]
+pub fn serve(
+    listener: Listener,
     service: Arc<Service>,
     checks: HealthChecks,
     options: Options,
-    around: L,
-    shutdown: impl Future<Output = ()> + Send,
-) -> Result<(), ServeError>
-where
-    L: Layer<Dispatcher>,
-    L::Service:
-        tower::Service<Request<Body>, Response = Response<B>, Error = Infallible> + Clone + Send + 'static,
-    <L::Service as tower::Service<Request<Body>>>::Future: Send,
-    B: http_body::Body<Data = Bytes> + Send + 'static,
-    B::Error: Into<tonic::codegen::StdError>,
-{
+    metrics: GrpcRequestsLayer,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, Result<(), ServeError>> {
+    Box::pin(run(listener, service, checks, options, metrics, shutdown))
+}
+
+async fn run(
+    listener: Listener,
+    service: Arc<Service>,
+    checks: HealthChecks,
+    options: Options,
+    metrics: GrpcRequestsLayer,
+    shutdown: CancellationToken,
+) -> Result<(), ServeError> {
     let (reporter, health_server) = tonic_health::server::health_reporter();
     // Otherwise the health service would start with `SERVING`.
     set_serving(&reporter, false).await;
     let stopping = CancellationToken::new();
     let dispatcher = dispatcher(&service, &stopping, health_server, &options)?;
-    let routes = tower::util::MapRequest::new(around.layer(dispatcher), |request: Request<Body>| {
+    let routes = tower::util::MapRequest::new(metrics.layer(dispatcher), |request: Request<Body>| {
         request.map(super::middleware::fail_on_reset)
     });
     let builder = Server::builder()
@@ -148,7 +151,7 @@ where
         .http2_keepalive_timeout(Some(options.keepalive_timeout));
     let connections = incoming(
         "grpc",
-        listener.into(),
+        listener,
         options.tls,
         options.max_connections,
         options.greeting_timeout,
@@ -162,7 +165,7 @@ where
     let stop = async {
         let reporting = report_readiness(reporter.clone(), checks);
         tokio::select! {
-            () = shutdown => {}
+            () = shutdown.cancelled() => {}
             () = reporting => {}
         }
         stop(&reporter, &stopping, options.drain).await;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
+use futures::future::BoxFuture;
 use zephyrfs_api_client::{ClientError, StatusCode};
 use zephyrfs_cipher::{cluster_key_id_of, own_key_id_of};
 use zephyrfs_proto::coordinator::WriteRules;
@@ -66,13 +67,14 @@ impl Files {
     ///
     /// # Errors
     /// `NotFound`, `Invalid`, `Refused` or the error of a request. The report has the failures of single files.
-    pub async fn copy(
-        &self,
-        source: &str,
-        target: &str,
-        options: &CopyOptions,
-    ) -> Result<Report, ClientError> {
-        self.place(source, target, options, false).await
+    #[inline(never)]
+    pub fn copy<'a>(
+        &'a self,
+        source: &'a str,
+        target: &'a str,
+        options: &'a CopyOptions,
+    ) -> BoxFuture<'a, Result<Report, ClientError>> {
+        Box::pin(self.place(source, target, options, false))
     }
 
     /// Like [`Self::copy`], but each source disappears as its target appears. The history of the old id keeps the content.
@@ -80,13 +82,14 @@ impl Files {
     ///
     /// # Errors
     /// As [`Self::copy`]; also `Refused` if files would become public or lose protection, unless the options permit that.
-    pub async fn rename(
-        &self,
-        source: &str,
-        target: &str,
-        options: &CopyOptions,
-    ) -> Result<Report, ClientError> {
-        self.place(source, target, options, true).await
+    #[inline(never)]
+    pub fn rename<'a>(
+        &'a self,
+        source: &'a str,
+        target: &'a str,
+        options: &'a CopyOptions,
+    ) -> BoxFuture<'a, Result<Report, ClientError>> {
+        Box::pin(self.place(source, target, options, true))
     }
 
     async fn place(

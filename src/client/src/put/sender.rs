@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use parking_lot::Mutex;
@@ -202,7 +203,15 @@ struct Copies<'r> {
 
 impl<'r> Round<'r> {
     /// Sends the chunks at these positions, and removes those that have enough copies afterwards.
-    pub(crate) async fn run(&self, lacking: &mut BTreeSet<usize>) -> Result<RoundResult, ClientError> {
+    #[inline(never)]
+    pub(crate) fn run<'a>(
+        &'a self,
+        lacking: &'a mut BTreeSet<usize>,
+    ) -> BoxFuture<'a, Result<RoundResult, ClientError>> {
+        Box::pin(self.send_lacking(lacking))
+    }
+
+    async fn send_lacking(&self, lacking: &mut BTreeSet<usize>) -> Result<RoundResult, ClientError> {
         let lacking_before = lacking.len();
         let failed_before = self.failed_nodes.count();
         // Once one chunk has too few nodes, the others wait for a new plan.

@@ -258,7 +258,7 @@ impl<'c> Parts<'c> {
             self.checks.clone(),
             options,
             GrpcRequestsLayer::new(self.metrics.clone())?,
-            self.tasks.apis.stop_token().cancelled_owned(),
+            self.tasks.apis.stop_token(),
         );
         Ok(self.tasks.apis.spawn(async move {
             let _up = up;

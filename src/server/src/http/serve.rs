@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::{Json, Router};
+use futures::future::BoxFuture;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -38,18 +39,28 @@ pub async fn serve(
     shutdown: CancellationToken,
 ) {
     let (_, no_relay) = mpsc::channel(1);
-    serve_with_relays(listener, no_relay, app, options, shutdown).await;
+    serve_with_relays(listener.into(), no_relay, app, options, shutdown).await;
 }
 
 /// Like [`serve`], but also for connections that arrive through relays, each with the address of its client.
-pub async fn serve_with_relays(
-    listener: impl Into<Listener>,
+#[inline(never)]
+pub fn serve_with_relays(
+    listener: Listener,
+    relayed: mpsc::Receiver<(TcpStream, SocketAddr)>,
+    app: Router,
+    options: ServerOptions,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(run(listener, relayed, app, options, shutdown))
+}
+
+async fn run(
+    mut listener: Listener,
     mut relayed: mpsc::Receiver<(TcpStream, SocketAddr)>,
     app: Router,
     options: ServerOptions,
     shutdown: CancellationToken,
 ) {
-    let mut listener = listener.into();
     let app = app.layer(from_fn(answer_panic)).layer(from_fn(read_rest));
     let options = Arc::new(options);
     let slots = Arc::new(Slots::new(options.name, options.max_connections));

@@ -204,7 +204,7 @@ async fn run(mut args: Args) -> Result<(), StartError> {
     if access == Access::Everybody {
         app = api::refuse_outsiders(app, Arc::clone(&parts.node), args.access.is_some());
     }
-    let serving = http::serve_with_relays(listener, relayed, app, options, tasks.stop_token());
+    let serving = http::serve_with_relays(listener.into(), relayed, app, options, tasks.stop_token());
     tracing::info!(address = %listening, "Storage node ready");
     zephyrfs_server::report_started();
     if let Some(certificates) = certificates {

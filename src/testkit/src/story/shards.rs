@@ -145,7 +145,7 @@ impl Known {
             self.files.insert(address, seen);
         }
         let seen = &self.files[&address];
-        debug_assert!(Arc::ptr_eq(&seen.content, content));
+        assert!(Arc::ptr_eq(&seen.content, content));
         seen
     }
 

@@ -15,6 +15,7 @@ mod to_file;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use zephyrfs_api_client::{ClientError, Moment};
 use zephyrfs_proto::coordinator::FileRecord;
 use zephyrfs_runtime::panics::blocking;
@@ -70,22 +71,30 @@ impl Files {
     ///
     /// # Errors
     /// Any [`ClientError`]; for a folder `Incomplete`, after all files were tried.
-    pub async fn get(&self, id: &str, to: &Path, options: &GetOptions) -> Result<ReadFiles, ClientError> {
-        Self::download(Downloads::new(self, *options, None), id, to).await
+    #[inline(never)]
+    pub fn get<'a>(
+        &self,
+        id: &'a str,
+        to: &'a Path,
+        options: &GetOptions,
+    ) -> BoxFuture<'a, Result<ReadFiles, ClientError>> {
+        Box::pin(Self::download(Downloads::new(self, *options, None), id, to))
     }
 
     /// Like [`Self::get`], for an earlier version or moment. Nothing is restored.
     ///
     /// # Errors
     /// As [`Self::get`]; `Client` if the history does not reach back that far, or `Incomplete` if only that of a part does not.
-    pub async fn get_at(
+    #[inline(never)]
+    pub fn get_at<'a>(
         &self,
-        id: &str,
+        id: &'a str,
         moment: &Moment,
-        to: &Path,
+        to: &'a Path,
         options: &GetOptions,
-    ) -> Result<ReadFiles, ClientError> {
-        Self::download(Downloads::new(self, *options, Some(moment.clone())), id, to).await
+    ) -> BoxFuture<'a, Result<ReadFiles, ClientError>> {
+        let downloads = Downloads::new(self, *options, Some(moment.clone()));
+        Box::pin(Self::download(downloads, id, to))
     }
 
     async fn download(mut downloads: Downloads, id: &str, to: &Path) -> Result<ReadFiles, ClientError> {

@@ -17,6 +17,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use serde::Serialize;
 use zephyrfs_api_client::ClientError;
 use zephyrfs_runtime::panics::blocking;
@@ -123,7 +124,16 @@ impl Files {
     ///
     /// # Errors
     /// `Invalid` or the error of a request if nothing was tried. The report has the failures of single files.
-    pub async fn store(&self, mut local: LocalFiles, options: &StoreOptions) -> Result<Report, ClientError> {
+    #[inline(never)]
+    pub fn store<'a>(
+        &'a self,
+        local: LocalFiles,
+        options: &'a StoreOptions,
+    ) -> BoxFuture<'a, Result<Report, ClientError>> {
+        Box::pin(self.upload(local, options))
+    }
+
+    async fn upload(&self, mut local: LocalFiles, options: &StoreOptions) -> Result<Report, ClientError> {
         let mut writer = Writer::new(self, options)?;
         Box::pin(prepare(&writer, &local)).await?;
         writer.rules = named::rules_of_files(&writer, &local);

@@ -128,7 +128,7 @@ impl Files {
         if options.dry_run {
             let whole = pipe.next_segment(u64::MAX).await?;
             let local = LocalFiles::spooled(whole.content, Some(id)).with_literal_id();
-            return Box::pin(self.store(local, options)).await;
+            return self.store(local, options).await;
         }
 
         let stream = StreamWriter {

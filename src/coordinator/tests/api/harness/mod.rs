@@ -20,14 +20,13 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
-use tower::layer::util::Identity;
 use zephyrfs_coordinator::api::grpc;
 use zephyrfs_coordinator::api::rest::{Rest, RestOptions};
 use zephyrfs_coordinator::auth::Gate;
 use zephyrfs_coordinator::backups::Location;
 use zephyrfs_coordinator::health;
 use zephyrfs_coordinator::health::{HealthChecks, Lifecycle, ListenerUp, Phase, Watchdog};
-use zephyrfs_coordinator::metrics::Metrics;
+use zephyrfs_coordinator::metrics::{GrpcRequestsLayer, Metrics};
 use zephyrfs_coordinator::service::{IdSource, Limits, Service, Settings};
 use zephyrfs_core::Engine;
 use zephyrfs_core::encoding::Version;
@@ -226,9 +225,10 @@ impl Replica {
     pub(crate) fn grpc_address(&self) -> SocketAddr {
         let start = || {
             let (service, options) = (Arc::clone(&self.service), self.settings.grpc.clone());
-            let (checks, shutdown) = (self.checks.clone(), self.shutdown.clone().cancelled_owned());
+            let (checks, shutdown) = (self.checks.clone(), self.shutdown.clone());
             let (listener, address) = listen();
-            let serving = grpc::serve(listener, service, checks, options, Identity::new(), shutdown);
+            let metrics = GrpcRequestsLayer::new(self.metrics.clone()).unwrap();
+            let serving = grpc::serve(listener.into(), service, checks, options, metrics, shutdown);
             let task = tokio::spawn(async move { serving.await.unwrap() });
             Server { address, task }
         };

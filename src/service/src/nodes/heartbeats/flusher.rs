@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use tokio::time::{MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -37,7 +38,12 @@ struct RecordedBatch {
 impl Nodes {
     /// Records received heartbeats once per flush interval until `stop` is cancelled, then flushes the rest. Each
     /// process must run exactly one of these: without it heartbeats are accepted but never recorded.
-    pub async fn flush_heartbeats_until(&self, stop: CancellationToken) {
+    #[inline(never)]
+    pub fn flush_heartbeats_until(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
+        Box::pin(self.keep_flushing(stop))
+    }
+
+    async fn keep_flushing(&self, stop: CancellationToken) {
         let interval = self.base.settings().heartbeat_flush.max(Duration::from_millis(1));
         let mut ticks = interval_at((clock::now() + interval).into(), interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
