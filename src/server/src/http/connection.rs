@@ -61,8 +61,11 @@ pub(super) async fn serve(
         slot_needed,
     );
     let stream = ClientStream::new(Box::pin(stream), received);
+    let requests = Arc::new(Notify::new());
+    let first_request = Arc::clone(&requests).notified_owned();
     // Requests carry what is known about their client.
     let app = MapRequest::new(app, move |mut request: Request<Incoming>| {
+        requests.notify_one();
         request.extensions_mut().insert(client.clone());
         if is_direct {
             request.extensions_mut().insert(Direct);
@@ -77,11 +80,15 @@ pub(super) async fn serve(
         .max_buf_size(options.buffer_size)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(app));
     let mut connection = pin!(connection);
+    // Each connection gets an answer to its first request, because clients do not repeat that one.
+    let no_longer_kept = async {
+        first_request.await;
+        end_of_keep_alive(options.keep_alive.clone()).await;
+    };
     let closing = async {
         tokio::select! {
             () = stop.graceful.cancelled() => {}
-            // A connection that is not kept still gets an answer to its first request.
-            () = end_of_keep_alive(options.keep_alive.clone()), if is_kept => {}
+            () = no_longer_kept => {}
         }
     };
     let ended = tokio::select! {
@@ -108,4 +115,43 @@ async fn end_of_keep_alive(keep_alive: Option<watch::Receiver<bool>>) {
         return;
     }
     std::future::pending().await
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::routing::get;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn first_request_is_answered_if_keep_alive_ends_before_it_arrives() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (stream, address) = listener.accept().await.unwrap();
+        let (is_kept, keep_alive) = watch::channel(true);
+        let options = ServerOptions {
+            keep_alive: Some(keep_alive),
+            ..ServerOptions::named("test")
+        };
+        let stop = StopTokens {
+            graceful: CancellationToken::new(),
+            immediate: CancellationToken::new(),
+        };
+        let app = Router::new().route("/", get(async || "answer"));
+        let mut serving = Box::pin(serve(stream, address, app, &options, Arc::default(), &stop));
+        assert!(futures::poll!(&mut serving).is_pending());
+        is_kept.send_replace(false);
+        assert!(futures::poll!(&mut serving).is_pending());
+
+        client
+            .write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n")
+            .await
+            .unwrap();
+        serving.await;
+        let mut response = String::new();
+        client.read_to_string(&mut response).await.unwrap();
+        assert!(response.ends_with("answer"), "{response}");
+    }
 }
