@@ -167,6 +167,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "scripts/test slow"]
     fn large_results_of_any_kind_are_forgotten_sooner() {
         let long = "x".repeat(4_000);
         let targets = UploadTargets {

@@ -283,6 +283,7 @@ async fn names(directory: &Path) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn next_leader_continues_scheduled_backups() {
     let shared = TempDir::new().unwrap();
     let options = ClusterOptions::new(3)
@@ -343,6 +344,7 @@ async fn backups_that_moved_with_the_data_directory_are_restored_as_the_manual_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn backups_begin_with_the_first_file_by_default() {
     // An empty variable counts as unset.
     let node = TestNode::start_with(&[("BACKUP_INTERVAL", "")], &[]).await;
@@ -550,6 +552,7 @@ async fn copy_of_a_cluster_leaves_the_backups_of_the_original_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn every_replica_shows_failing_backups_until_they_work_again() {
     let root = TempDir::new().unwrap();
     let location = root.path().join("backups");

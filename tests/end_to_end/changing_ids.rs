@@ -57,6 +57,7 @@ async fn beat(coordinator: &TestNode, id: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn files_stay_readable_and_repair_goes_on_after_all_nodes_restart_with_new_ids() {
     let settings = [
         "--set=coordinator.heartbeat_interval=200ms",
@@ -314,6 +315,7 @@ async fn node_with_last_copies_under_an_earlier_id_is_not_released() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn chunk_that_a_node_reports_blocks_its_release_despite_tasks_and_restarts() {
     let settings = [
         "--set=coordinator.heartbeat_interval=200ms",

@@ -88,6 +88,7 @@ fn half_a_grpc_request() -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn unfinished_requests_block_neither_shutdown_nor_restart() {
     let mut node = TestNode::start().await;
     let grpc = node.grpc_url();

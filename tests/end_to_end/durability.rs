@@ -57,6 +57,7 @@ async fn assert_all_present(node: &TestNode, files: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn sigkill_loses_no_acknowledged_write() {
     let mut node = TestNode::start().await;
     node.register_nodes(4).await;

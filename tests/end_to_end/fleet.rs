@@ -4,6 +4,7 @@ use serde_json::Value;
 use zephyrfs_tests::{TestNode, run_to_end};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn fleet_registers_files_and_finds_every_chunk() {
     let mut node = TestNode::start().await;
     let url = node.grpc_url();

@@ -12,6 +12,7 @@ async fn applied(node: &TestNode) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn heartbeats_are_batched_in_log_and_visible_immediately() {
     let mut node = TestNode::start().await;
     node.register_nodes(50).await;
@@ -65,6 +66,7 @@ async fn status(node: &TestNode, id: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn pause_of_the_coordinator_does_not_count_as_silence_of_a_node() {
     const PAUSE: Duration = Duration::from_secs(3);
     let mut node = TestNode::start_with(&[], &SHORT_INTERVALS).await;

@@ -79,6 +79,7 @@ async fn assert_refused(rest: &Rest, route: &Route, name: &str, query: &str, bod
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn every_route_refuses_the_parameters_that_it_would_ignore() {
     let node = TestNode::start().await;
     let rest = node.rest();

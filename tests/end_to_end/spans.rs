@@ -103,6 +103,7 @@ async fn request_continues_the_trace_of_its_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn unreachable_collector_is_reported_once() {
     let variables = [
         ("OTEL_EXPORTER_OTLP_ENDPOINT", "http://127.0.0.1:1"),

@@ -98,6 +98,7 @@ async fn all_have_three_copies(rest: &Rest) -> Option<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn chunks_regain_all_copies_after_node_loss() {
     let (_directory, config) = config(
         "coordinator: {heartbeat_interval: 200ms, heartbeat_flush: 100ms, node_inactive_after: 3s, node_timeout: 1s, \

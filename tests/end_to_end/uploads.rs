@@ -117,6 +117,7 @@ async fn file_appears_or_changes_only_with_enough_confirmed_copies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn abandoned_upload_and_deleted_file_expire() {
     let settings = ["upload_timeout=3s", "gc_grace=3s", "heartbeat_interval=300ms"]
         .map(|setting| format!("--set=coordinator.{setting}"));
@@ -151,6 +152,7 @@ async fn abandoned_upload_and_deleted_file_expire() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn five_terabytes_fit_the_default_limits() {
     let mut node = TestNode::start_with(&[], &[]).await;
     let rest = &node.rest();
@@ -207,6 +209,7 @@ async fn assert_quota_holds(apis: &[Rest]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn quota_holds_under_commits_through_all_replicas() {
     let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
     cluster.until_healthy().await;
@@ -256,6 +259,7 @@ async fn condition_of_an_upload_holds_at_its_commit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn abort_through_another_replica_frees_the_reserved_space() {
     let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
     cluster.until_healthy().await;

@@ -98,6 +98,7 @@ async fn watch_ends_at_shutdown_and_resumes_after_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn old_changes_are_found_behind_many_large_ones() {
     const FILES: usize = 20;
     const CHUNKS: usize = 1_000;

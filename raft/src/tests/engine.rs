@@ -163,6 +163,7 @@ async fn log_is_purged_after_snapshots() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn log_is_limited_in_bytes() {
     const MIB: u64 = 1 << 20;
     let disk = Memory::default();
@@ -274,6 +275,7 @@ async fn dump_of_many_batches_is_complete() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn page_of_files_with_many_chunks_ends_early() {
     let engine = start(Memory::default()).await;
     for id in ["n1", "n2", "n3"] {

@@ -109,6 +109,7 @@ fn export_from_an_empty_directory_fails() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn imported_rows_equal_exported_rows() {
     let mut runner = TestRunner::new(Config {
         cases: Config::default().cases.min(64),

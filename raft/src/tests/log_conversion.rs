@@ -90,6 +90,7 @@ async fn used_log() -> (SimulatedDisk, Content) {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn old_log_is_complete_after_a_power_cut_at_each_step_of_its_conversion() {
     let mut is_converted = false;
     let mut changes = 0;
@@ -110,6 +111,7 @@ fn old_log_is_complete_after_a_power_cut_at_each_step_of_its_conversion() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn votes_after_a_kill_during_the_conversion_survive_a_power_cut() {
     let mut is_converted = false;
     let mut changes = 0;

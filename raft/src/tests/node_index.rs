@@ -117,6 +117,7 @@ fn index_begins_with_its_data_version_and_skips_other_chunks() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn index_follows_changes_of_nodes_that_share_rows() {
     const NODES: [u64; 6] = [0, 1, 255, 256, 511, 512];
     let (database, mut state) = state_with_nodes(Version::NEWEST);

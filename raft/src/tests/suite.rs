@@ -59,11 +59,13 @@ impl StoreBuilder<RaftTypes<TokioRuntime>, LogStore<TokioRuntime>, Machine<Tokio
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn stores_in_memory_conform() {
     Suite::test_all(InMemory).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn stores_on_disk_conform() {
     Suite::test_all(OnDisk).await.unwrap();
 }

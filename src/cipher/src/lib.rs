@@ -280,6 +280,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "scripts/test slow"]
     fn only_intact_frames_open_and_only_with_their_key() {
         let (key, other) = (key(), key());
         for length in [1, FRAME - 1, FRAME, FRAME + 1, 2 * FRAME + 20] {

@@ -51,6 +51,7 @@ async fn cluster_is_restored_from_backup_after_loss_of_all_disks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn backup_that_is_restored_on_every_replica_starts_only_one_cluster() {
     let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
     cluster.until_healthy().await;

@@ -21,6 +21,7 @@ async fn register(rest: &Rest, number: usize) -> Result<Response, String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn idempotency_key_applies_once_when_leader_dies_before_response() {
     let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
     let leader = cluster.until_leader().await;

@@ -80,11 +80,13 @@ async fn check_leader_loss(loss: Loss, words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn killed_leader_loses_no_acknowledged_write_and_fails_no_request_elsewhere() {
     check_leader_loss(Loss::Kill, "was killed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn frozen_leader_loses_no_acknowledged_write_and_fails_no_request_elsewhere() {
     check_leader_loss(Loss::Freeze, "was frozen").await;
 }

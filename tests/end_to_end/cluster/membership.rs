@@ -95,6 +95,7 @@ async fn check_address_change(options: ClusterOptions) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn replica_rejoins_at_new_port() {
     check_address_change(ClusterOptions::new(3)).await;
 }
@@ -106,6 +107,7 @@ async fn replica_rejoins_at_new_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn removed_replica_explains_how_to_rejoin_and_joins_with_empty_disk() {
     let mut cluster = TestCluster::start(ClusterOptions::new(3)).await;
     cluster.register_nodes(4).await;

@@ -67,6 +67,7 @@ async fn replica_does_not_start_on_a_log_that_is_older_than_its_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn follower_replaces_a_state_that_was_copied_from_the_leader() {
     let mut cluster = start(3).await;
     let leader = cluster
@@ -88,6 +89,7 @@ async fn follower_replaces_a_state_that_was_copied_from_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn state_that_is_older_than_its_log_is_replaced() {
     let mut cluster = start(3).await;
     let saved = save(&mut cluster, "b").await;
@@ -111,6 +113,7 @@ async fn state_that_is_older_than_its_log_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn replica_stops_when_a_segment_of_its_log_is_deleted_or_emptied() {
     for damage in [
         |path: &Path| fs::remove_file(path),
@@ -125,6 +128,7 @@ async fn replica_stops_when_a_segment_of_its_log_is_deleted_or_emptied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn replica_stops_and_keeps_the_writes_that_a_majority_has_forgotten() {
     let mut cluster = start(3).await;
     let saved = save(&mut cluster, "b").await;

@@ -28,6 +28,7 @@ async fn delay_connections(target: String) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn leader_is_replaced_if_connecting_takes_longer_than_a_vote() {
     let mut cluster = TestCluster::prepare(ClusterOptions::new(3)).await;
     let (names, mut addresses) = (cluster.names(), Vec::new());

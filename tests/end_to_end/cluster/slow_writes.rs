@@ -49,6 +49,7 @@ async fn slow_response(replica: &TestReplica, request_id: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn slow_replicas_are_named_in_the_log() {
     let mut cluster = TestCluster::start(ClusterOptions::new(3).with_long_election_timeout()).await;
     cluster.register_nodes(3).await;

@@ -12,6 +12,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(15);
 const KILL_AFTER_MILLIS: [u64; 10] = [40, 60, 80, 100, 120, 140, 170, 200, 250, 400];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn replica_killed_during_snapshot_install_ends_with_same_rows() {
     let options = ClusterOptions::new(3)
         .set("raft.snapshot_every", "20")

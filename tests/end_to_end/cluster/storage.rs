@@ -59,6 +59,7 @@ async fn until_inactive(cluster: &TestCluster, node: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn lost_storage_nodes_are_repaired_across_leader_change() {
     let mut cluster = TestCluster::start(options()).await;
     let nodes = store_files(&cluster).await;
@@ -126,6 +127,7 @@ async fn lost_storage_nodes_are_repaired_across_leader_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn repair_stops_while_too_many_nodes_are_silent() {
     let cluster = TestCluster::start(options()).await;
     let nodes = store_files(&cluster).await;

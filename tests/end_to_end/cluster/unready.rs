@@ -46,6 +46,7 @@ async fn until_goaway(mut stream: TcpStream) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn removed_replica_closes_old_and_new_connections_but_still_answers() {
     let mut cluster = TestCluster::start(ClusterOptions::new(3).with_long_election_timeout()).await;
     let leader = cluster.until_leader().await;

@@ -93,6 +93,7 @@ async fn assert_export_opens(release: &Release) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn data_directories_of_releases_open_completely() {
     for release in recorded_releases() {
         assert_data_directories_open(&release).await;

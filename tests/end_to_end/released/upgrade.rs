@@ -323,6 +323,7 @@ async fn upgrade_goes_on_without_a_backup_only_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn upgrade_waits_for_its_backup_and_says_so() {
     let releases = RELEASED_VERSIONS.into_iter().zip(recorded_releases());
     let (old_version, release) = releases

@@ -9,6 +9,7 @@ use zephyrfs_tests::{until, until_ok};
 use super::network::{Network, hash};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn revoked_certificate_loses_its_connections_and_its_tickets() {
     let mut network = Network::start(2, &[]).await;
     network.put("client", "f", "content").await;
@@ -86,6 +87,7 @@ async fn revocation_holds_right_after_a_crash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn expired_token_ends_its_streams_and_is_removed() {
     let network = Network::start(0, &[]).await;
     let body = json!({"name": "brief", "role": "operator", "valid_for": "3s"});
@@ -146,6 +148,7 @@ async fn expired_token_ends_its_streams_and_is_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn change_is_audited_if_its_caller_disconnects() {
     let network = Network::start(0, &[]).await;
     let mut grpc = CoordinatorServiceClient::new(

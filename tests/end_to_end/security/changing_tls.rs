@@ -95,6 +95,7 @@ async fn restart_all(cluster: &mut TestCluster, settings: &[String]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn cluster_changes_to_tls_and_to_another_authority_without_a_failed_request() {
     let authority = TestAuthority::new();
     authority.issue("server", "replica");

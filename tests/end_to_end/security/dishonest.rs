@@ -13,6 +13,7 @@ use super::network::{Network, hash};
 const CONTENTS: [&str; 4] = ["first secret", "second secret", "third secret", "fourth secret"];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn files_of_others_stay_intact_and_secret() {
     let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
     let random = &mut Dice::seed_from_u64(seed);

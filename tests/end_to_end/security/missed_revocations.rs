@@ -47,6 +47,7 @@ async fn start() -> (TestAuthority, TestCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn replica_that_starts_empty_shows_no_files_to_a_revoked_certificate() {
     let (authority, mut cluster) = start().await;
     authority.issue("thief", "client");
@@ -85,6 +86,7 @@ async fn replica_that_starts_empty_shows_no_files_to_a_revoked_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn requests_that_wait_for_the_quorum_do_not_escape_a_revocation() {
     let (authority, mut cluster) = start().await;
     let names = cluster.names();
@@ -174,6 +176,7 @@ async fn requests_that_wait_for_the_quorum_do_not_escape_a_revocation() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn streams_that_write_end_if_revocations_cannot_be_confirmed() {
     let (authority, mut cluster) = start().await;
     let ports = cluster.replicas()[0].endpoints();

@@ -55,6 +55,7 @@ async fn user_with_prefixes_learns_of_an_inherited_loss_but_cannot_set_policies(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn prefix_without_a_slash_covers_only_the_folder_or_the_file_of_that_name() {
     let network = Network::start(2, &[]).await;
     let ids = ["ana/diary", "anabel/diary", "dump", "dump.old"];

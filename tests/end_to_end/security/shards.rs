@@ -6,6 +6,7 @@ use zephyrfs_tests::until;
 use super::network::{Network, hash};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn holder_of_a_shard_reads_the_others_only_for_a_client_with_a_ticket() {
     let settings = [
         "coordinator.gc_grace=0s",

@@ -20,6 +20,7 @@ fn self_made_ticket(token: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn ticket_is_for_one_operation_on_one_chunk_at_one_node() {
     let mut network = Network::start(2, &["coordinator.heartbeat_interval=300ms"]).await;
     let token = network.token("user", "client", &[]).await;
@@ -178,6 +179,7 @@ async fn node_is_neither_open_to_strangers_nor_chooses_the_path_of_clients() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn wrong_size_or_hash_spoils_no_chunk_for_others() {
     let mut network = Network::start(2, &["coordinator.heartbeat_interval=300ms"]).await;
     let chunk = hash("content");

@@ -106,6 +106,7 @@ const ALL: [&str; 16] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn each_identity_reaches_only_its_own_files() {
     let network = Network::start(0, &[]).await;
     network.authority.issue("by-certificate", "client:other/,own/");
@@ -257,6 +258,7 @@ async fn log_mode_reports_exactly_what_would_be_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn lists_and_watches_show_only_the_files_below_the_prefixes() {
     let network = Network::start(0, &[]).await;
     let user = network.token("user", "client", &["d/", "b/", "b/x"]).await;
@@ -357,6 +359,7 @@ async fn idempotency_keys_belong_to_their_caller() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn naming_a_chunk_gives_no_access_but_having_its_content_does() {
     let network = Network::start(2, &[]).await;
     let (owner, user) = (
@@ -474,6 +477,7 @@ async fn naming_a_chunk_gives_no_access_but_having_its_content_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn requests_for_several_files_check_each_one_and_save_calls() {
     let mut network = Network::start(2, &[]).await;
     let user = network.token("user", "client", &["b/"]).await;
@@ -556,6 +560,7 @@ async fn requests_for_several_files_check_each_one_and_save_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn transfers_with_a_prefix_outlast_changes_of_their_file() {
     let network = Network::start(2, &[]).await;
     let user = network.token("user", "client", &["b/"]).await;

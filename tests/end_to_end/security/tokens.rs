@@ -42,6 +42,7 @@ async fn started() -> (TestAuthority, TestNode, Rest, Rest) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn token_works_until_it_is_revoked_or_expires() {
     let (authority, mut node, rest, operator) = started().await;
     let (id, viewer) = create(&operator, &json!({"name": "dashboard", "role": "viewer"})).await;

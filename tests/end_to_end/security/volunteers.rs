@@ -118,6 +118,7 @@ fn token_of(store: &TestStore) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn volunteers_keep_encrypted_files_through_renewals_and_a_leader_failure() {
     let mut cluster = Cluster::start(3, None).await;
     let invitation = cluster.shell.invite("--uses 3").await;

@@ -51,6 +51,7 @@ impl StorageNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn full_budget_refuses_writes_until_an_operator_purges_the_folder() {
     let network = StorageNetwork::start_with(2, &[SAMPLE_GRACE]).await;
     network.until_history_is_counted().await;
@@ -118,6 +119,7 @@ async fn commands_name_what_a_rename_connects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn folder_with_many_versions_is_purged_and_checked_across_pages() {
     let network = StorageNetwork::start_with(2, &[SAMPLE_GRACE]).await;
     fs::create_dir(network.path("d")).unwrap();
@@ -145,6 +147,7 @@ async fn folder_with_many_versions_is_purged_and_checked_across_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn shorter_retention_needs_a_confirmation_from_a_policy_and_from_the_configuration() {
     let mut network = StorageNetwork::start_with(2, &[SAMPLE_GRACE]).await;
     network.ask("policy set long/ --keep-deleted 90d").await;
@@ -192,6 +195,7 @@ async fn shorter_retention_needs_a_confirmation_from_a_policy_and_from_the_confi
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn unreadable_version_is_reported_apart_from_files_until_it_is_purged() {
     let mut network = StorageNetwork::start_with(2, &[SAMPLE_GRACE, SOON_INACTIVE]).await;
     network.store_versions("d/f", 100, 1).await;
@@ -213,6 +217,7 @@ async fn unreadable_version_is_reported_apart_from_files_until_it_is_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn full_network_names_the_folder_whose_history_takes_the_space() {
     let mut network = StorageNetwork::start_with(0, &[SAMPLE_GRACE]).await;
     for _ in 0..2 {

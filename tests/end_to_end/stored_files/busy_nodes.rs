@@ -99,6 +99,7 @@ async fn start(nodes: usize) -> (StorageNetwork, Vec<Proxy>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn commands_and_gateway_wait_for_a_busy_node() {
     let (network, proxies) = start(1).await;
     let proxy = &proxies[0];
@@ -134,6 +135,7 @@ async fn commands_and_gateway_wait_for_a_busy_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn node_gets_no_request_before_its_retry_after() {
     let (network, proxies) = start(1).await;
     let content = network.create("f", 50_000);
@@ -147,6 +149,7 @@ async fn node_gets_no_request_before_its_retry_after() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn nodes_that_stay_busy_end_a_transfer_with_the_code_for_a_retry() {
     let (network, proxies) = start(1).await;
     network.create("old", 50_000);

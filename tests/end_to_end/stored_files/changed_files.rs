@@ -19,6 +19,7 @@ impl StorageNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn file_or_pipe_with_removed_bytes_sends_only_the_chunks_around_them() {
     let network = StorageNetwork::start(1).await;
     network.ask("policy set dump --keep-deleted 1h").await;

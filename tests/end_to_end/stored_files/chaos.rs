@@ -94,6 +94,7 @@ async fn store_files(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn acknowledged_files_survive_random_failures() {
     let mut cluster = TestCluster::start(options()).await;
     let urls: Vec<String> = cluster

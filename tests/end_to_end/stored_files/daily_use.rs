@@ -165,6 +165,7 @@ async fn files_keep_their_names_in_a_folder_and_pass_through_pipes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn policies_change_the_copies_of_existing_files_and_a_shared_chunk_gets_the_most() {
     let network = StorageNetwork::start_with(4, &["--set", "coordinator.trim_after=1s"]).await;
     let [own, shared] = ["own", "shared"].map(|name| network.create(name, 1_000));
@@ -222,6 +223,7 @@ async fn file_that_is_too_large_is_refused_before_it_is_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn repeating_the_restore_of_a_folder_does_not_undo_it() {
     let network = StorageNetwork::start(2).await;
     network.ask("policy set / --keep-deleted 1h").await;
@@ -248,6 +250,7 @@ async fn repeating_the_restore_of_a_folder_does_not_undo_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn repeated_restore_stays_at_its_result_among_several_versions() {
     let network = StorageNetwork::start(2).await;
     network.ask("policy set / --keep-deleted 1h").await;
@@ -273,6 +276,7 @@ async fn repeated_restore_stays_at_its_result_among_several_versions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn no_name_becomes_a_file_and_a_folder() {
     let network = StorageNetwork::start(2).await;
     network.ask("policy set / --keep-deleted 1h").await;
@@ -306,6 +310,7 @@ async fn no_name_becomes_a_file_and_a_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn dry_run_of_a_backup_counts_current_files_and_names_changed_policies() {
     let location = TempDir::new().unwrap();
     let setting = format!("--set=backup.location={}", location.path().display());
@@ -352,6 +357,7 @@ async fn dry_run_of_a_backup_counts_current_files_and_names_changed_policies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn files_that_a_quota_refuses_give_back_their_space() {
     let network = StorageNetwork::start(3).await;
     network.ask("policy set d/ --quota 250").await;

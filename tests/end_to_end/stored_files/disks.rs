@@ -8,6 +8,7 @@ use zephyrfs_tests::{SmallDisk, TestStore, until, until_ok};
 use super::{LONG_DELAYS, StorageNetwork, chunk_ids, flip_bit};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn damaged_copy_is_never_returned_and_is_replaced() {
     let network = StorageNetwork::start(3).await;
     let content = network.create("f", 1 << 20);
@@ -39,6 +40,7 @@ async fn damaged_copy_is_never_returned_and_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn one_damaged_chunk_reveals_the_others_on_its_disk() {
     let network = StorageNetwork::start(3).await;
     let content = network.create("f", 24 << 16);
@@ -65,6 +67,7 @@ async fn one_damaged_chunk_reveals_the_others_on_its_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn much_damage_in_one_place_reveals_damage_far_from_it() {
     let network = StorageNetwork::start(1).await;
     network.create("f", 900 << 12);
@@ -125,6 +128,7 @@ async fn until_listed(store: &TestStore) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn lost_disks_still_stop_repair_after_their_nodes_restart() {
     let settings = [
         &LONG_DELAYS[..],
@@ -162,6 +166,7 @@ async fn lost_disks_still_stop_repair_after_their_nodes_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn disk_that_disappears_is_no_progress_of_a_drain() {
     let network = StorageNetwork::start(3).await;
     network.create("f", 20 << 10);
@@ -203,6 +208,7 @@ async fn disk_that_disappears_is_no_progress_of_a_drain() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn chunks_of_a_replaced_disk_are_copied_again() {
     let mut network = StorageNetwork::start(2).await;
     network
@@ -351,6 +357,7 @@ async fn node_waits_for_its_mount_and_registers_each_new_capacity() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn any_read_of_a_missing_or_truncated_chunk_has_it_replaced() {
     let network = StorageNetwork::start(3).await;
     for (method, range, length) in [
@@ -435,6 +442,7 @@ async fn search_for_damage_continues_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn truncated_and_deleted_chunks_are_replaced_without_a_read() {
     let mut network = StorageNetwork::start(3).await;
     let content = network.create("f", 1_000);
@@ -489,6 +497,7 @@ async fn failed_read_names_the_damage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn node_with_few_descriptors_takes_all_uploads() {
     let mut network = StorageNetwork::start(1).await;
     network.stores[0].limit_descriptors(70).await;

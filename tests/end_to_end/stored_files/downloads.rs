@@ -40,6 +40,7 @@ impl StorageNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn folder_replaces_local_files_only_on_request_and_follows_no_link() {
     let network = StorageNetwork::start(2).await;
     fs::create_dir_all(network.path("d/sub")).unwrap();
@@ -122,6 +123,7 @@ async fn existing_target_keeps_its_mode_and_type() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn other_content_under_a_hash_is_refused() {
     let sha256 = "2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824";
     for id in [&blake3::hash(b"hello").to_string(), sha256] {
@@ -180,6 +182,7 @@ async fn copies_are_read_whatever_the_coordinator_says_about_their_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn failed_download_continues_with_the_missing_chunks() {
     let network = StorageNetwork::start(1).await;
     // The last chunk starts only after another one is complete.
@@ -246,6 +249,7 @@ async fn existing_target_keeps_its_owner_and_acl() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn folder_is_read_with_few_descriptors() {
     let network = StorageNetwork::start(2).await;
     fs::create_dir(network.path("d")).unwrap();
@@ -280,6 +284,7 @@ async fn unreadable_folder_is_filled_and_unreadable_file_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn file_that_is_deleted_during_a_slow_read_is_reported_as_deleted() {
     let network = StorageNetwork::start(3).await;
     // More chunks than the client reads ahead.
@@ -310,6 +315,7 @@ async fn file_that_is_deleted_during_a_slow_read_is_reported_as_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn repeated_get_updates_only_what_it_wrote_and_nobody_changed() {
     let network = StorageNetwork::start(2).await;
     fs::create_dir(network.path("d")).unwrap();

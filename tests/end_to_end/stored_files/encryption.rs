@@ -24,6 +24,7 @@ impl StorageNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn encrypted_folder_is_mirrored_moved_and_given_a_new_key() {
     let network = StorageNetwork::start(2).await;
     for key in ["old", "new"] {

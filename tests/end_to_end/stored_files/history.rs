@@ -120,6 +120,7 @@ async fn move_and_go_back(arguments: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn folder_at_its_quota_is_moved_and_returns_to_an_earlier_moment() {
     move_and_go_back(&[]).await;
 }
@@ -136,6 +137,7 @@ async fn folder_returns_to_an_earlier_moment_on_postgres() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn unchanged_mirror_leaves_the_nodes_alone_unless_it_verifies() {
     let network = StorageNetwork::start(3).await;
     fs::create_dir(network.path("d")).unwrap();
@@ -216,6 +218,7 @@ async fn json_names_every_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn leading_slash_means_one_folder_or_causes_a_warning() {
     let network = StorageNetwork::start(2).await;
     network.create("dump", 10);

@@ -78,6 +78,7 @@ async fn stored(network: &StorageNetwork, id: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[ignore = "scripts/test slow"]
 async fn mirror_reads_only_files_that_have_changed_on_either_side() {
     let network = start().await;
     create_photos(&network).await;
@@ -118,6 +119,7 @@ async fn mirror_reads_only_files_that_have_changed_on_either_side() {
 }
 
 #[tokio::test]
+#[ignore = "scripts/test slow"]
 async fn cache_hides_no_file_from_another_cluster_or_key_and_may_be_broken() {
     let network = start().await;
     create_photos(&network).await;
@@ -168,6 +170,7 @@ async fn equal_chunks_of_one_put_are_sent_once() {
 }
 
 #[tokio::test]
+#[ignore = "scripts/test slow"]
 async fn put_and_get_keep_their_limit_with_large_and_small_files() {
     let network = start().await;
     fs::create_dir(network.path("mixed")).unwrap();

@@ -41,8 +41,8 @@ use zephyrfs_tests::{ProcessOutput, Rest, TestNode, TestStore, run_to_end, until
 
 /// Nothing waits for grace periods.
 const SETTINGS: &str = "coordinator:
-  {heartbeat_interval: 300ms, heartbeat_flush: 100ms, node_timeout: 5s, repair_delay: 0s,
-   repair_delay_few: 0s, repair_delay_last: 0s, gc_grace: 0s, quarantine: 1s, brake_ratio: 1}
+  {heartbeat_interval: 300ms, heartbeat_flush: 100ms, repair_delay: 0s, repair_delay_few: 0s,
+   repair_delay_last: 0s, gc_grace: 0s, quarantine: 1s, brake_ratio: 1}
 ";
 
 /// For tests that wait until a stopped node is inactive. On a busy machine, a running node may become inactive too.

@@ -32,6 +32,7 @@ async fn lost_node_is_replaced_while_its_files_stay_readable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn drained_node_gives_up_all_chunks_and_deleted_files_disappear() {
     let network = StorageNetwork::start(4).await;
     let content = network.create("f", 3 << 20);
@@ -70,6 +71,7 @@ async fn drained_node_gives_up_all_chunks_and_deleted_files_disappear() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn content_is_stored_again_while_its_chunks_are_being_deleted() {
     let network = StorageNetwork::start(3).await;
     let content = network.create("f", 1 << 20);
@@ -90,6 +92,7 @@ async fn content_is_stored_again_while_its_chunks_are_being_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn chunk_is_put_back_if_the_other_nodes_only_serve_its_file() {
     let mut network = StorageNetwork::start(1).await;
     let content = network.create("f", 100_000);
@@ -140,6 +143,7 @@ async fn node_follows_the_heartbeat_interval_of_the_coordinator() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn reports_and_inventories_fit_a_low_message_limit() {
     let mut network = StorageNetwork::start_with(1, &["--set", "grpc.max_message_size=2048"]).await;
     fs::create_dir(network.path("many")).unwrap();

@@ -68,6 +68,7 @@ impl StorageNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn node_keeps_a_reserve_for_last_copies_and_remembers_its_traffic() {
     let mut network = StorageNetwork::start_with(1, &[SOON_INACTIVE]).await;
     let mut limited = TestStore::start(&network.urls(), &["--monthly-traffic", "20MB"]).await;

@@ -50,6 +50,7 @@ fn failed_names(ended: &ProcessOutput) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn subfolder_without_versions_is_named_and_left_alone() {
     let network = StorageNetwork::start(2).await;
     network.ask("policy set home/ --keep-deleted 1h").await;
@@ -101,6 +102,7 @@ async fn subfolder_without_versions_is_named_and_left_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn growing_folder_keeps_its_past_after_its_earlier_times_have_expired() {
     let network = StorageNetwork::start_with(2, &["--set=coordinator.gc_grace=1s"]).await;
     network.until_history_of("photos/").await;
@@ -207,6 +209,7 @@ async fn purge_one_file(arguments: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn purge_removes_one_file_from_the_nodes_and_keeps_the_history_of_the_others() {
     purge_one_file(&[]).await;
 }
@@ -220,6 +223,7 @@ async fn purge_works_on_postgres() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn get_writes_everything_but_a_file_with_the_name_of_a_folder() {
     let network = StorageNetwork::start(2).await;
     network.write_text("text", "content");

@@ -127,6 +127,7 @@ fn new_key() -> EncryptionKey {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn range_costs_its_leaves_or_frames_and_older_nodes_still_serve_it() {
     let mut network = StorageNetwork::start(0).await;
     let link = network.add_store_behind_link("near").await;
@@ -160,6 +161,7 @@ async fn range_costs_its_leaves_or_frames_and_older_nodes_still_serve_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn stream_begins_before_its_chunk_has_arrived_and_yields_no_wrong_byte() {
     let mut network = StorageNetwork::start(0).await;
     let link = network.add_store_behind_link("near").await;
@@ -191,6 +193,7 @@ async fn stream_begins_before_its_chunk_has_arrived_and_yields_no_wrong_byte() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn rest_of_a_stalled_transfer_comes_from_another_node() {
     let mut network = StorageNetwork::start(0).await;
     let near = network.add_store_behind_link("near").await;

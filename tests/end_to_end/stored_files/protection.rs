@@ -64,6 +64,7 @@ impl StorageNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn move_names_lost_policies_or_takes_them_along() {
     let network = StorageNetwork::start(2).await;
     network.create_key("key").await;
@@ -152,6 +153,7 @@ async fn move_names_lost_policies_or_takes_them_along() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn content_of_a_folder_moves_to_the_top() {
     let network = StorageNetwork::start(2).await;
     network.create_all(&["top/a", "top/sub/b"]);
@@ -170,6 +172,7 @@ async fn content_of_a_folder_moves_to_the_top() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn mirror_without_its_key_keeps_the_encrypted_files() {
     let network = StorageNetwork::start(2).await;
     network.create_key("key").await;
@@ -224,6 +227,7 @@ async fn mirror_without_its_key_keeps_the_encrypted_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn mirror_keeps_a_file_and_a_folder_of_one_name_and_does_the_rest() {
     let network = StorageNetwork::start(2).await;
     network.create_all(&["d/file", "d/folder/old", "d/old"]);
@@ -275,6 +279,7 @@ async fn mirror_of_a_download_keeps_the_file_that_a_folder_has_displaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn answers_about_one_name_do_not_mislead_about_others() {
     let network = StorageNetwork::start(2).await;
     network.create_key("old").await;
@@ -314,6 +319,7 @@ async fn answers_about_one_name_do_not_mislead_about_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn rotation_gives_current_files_the_new_key_and_keeps_their_details() {
     let network = StorageNetwork::start(2).await;
     for key in ["old", "new", "lost"] {
@@ -383,6 +389,7 @@ async fn rotation_gives_current_files_the_new_key_and_keeps_their_details() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn rotation_keeps_a_concurrent_write_and_can_be_repeated() {
     let network = StorageNetwork::start(2).await;
     network.create_key("old").await;
@@ -486,6 +493,7 @@ async fn coordinator_refuses_a_move_into_a_public_folder_unless_it_is_allowed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn copy_that_would_be_public_is_refused_unless_it_is_allowed() {
     let network = StorageNetwork::start(2).await;
     network.create_key("key").await;
@@ -528,6 +536,7 @@ async fn deleted_version_does_not_become_public_by_a_move() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn gateway_without_a_key_adds_no_plain_file_to_an_encrypted_folder() {
     let network = StorageNetwork::start(2).await;
     network.create_key("key").await;
@@ -559,6 +568,7 @@ async fn gateway_without_a_key_adds_no_plain_file_to_an_encrypted_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn unattended_mirror_deletes_no_emptied_subfolder_and_no_majority_unconfirmed() {
     let network = StorageNetwork::start(2).await;
     network.create_all(&["d/disk/a", "d/disk/deep/b", "d/old", "d/x", "d/y"]);
@@ -591,6 +601,7 @@ async fn unattended_mirror_deletes_no_emptied_subfolder_and_no_majority_unconfir
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn mirror_empties_a_subfolder_only_if_all_its_files_have_moved() {
     let network = StorageNetwork::start(2).await;
     network.create_all(&["d/disk/a", "d/disk/b", "d/inbox/c"]);
@@ -611,6 +622,7 @@ async fn mirror_empties_a_subfolder_only_if_all_its_files_have_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn encrypted_subfolder_concerns_only_the_plain_files_that_enter_it() {
     let network = StorageNetwork::start(2).await;
     network.create_key("key").await;
@@ -644,6 +656,7 @@ async fn typed_id_means_its_only_look_alike() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn name_that_only_begins_stored_ids_is_no_prefix() {
     let network = StorageNetwork::start(2).await;
     network.ask("file put --id logs-1/a --run -- echo rows").await;
@@ -661,6 +674,7 @@ async fn name_that_only_begins_stored_ids_is_no_prefix() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn empty_input_replaces_no_content_unless_it_is_allowed() {
     let network = StorageNetwork::start(2).await;
     network.ask("file put --id dump --run -- true").await;
@@ -679,6 +693,7 @@ async fn empty_input_replaces_no_content_unless_it_is_allowed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn upload_goes_on_with_too_few_nodes_but_not_with_full_ones() {
     let mut network = StorageNetwork::start(2).await;
     network.create("first", 5_000);
@@ -713,6 +728,7 @@ async fn upload_goes_on_with_too_few_nodes_but_not_with_full_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn stray_file_does_not_hide_an_unmounted_subfolder_from_a_mirror() {
     let network = StorageNetwork::start(2).await;
     for number in 0..20 {
@@ -744,6 +760,7 @@ async fn stray_file_does_not_hide_an_unmounted_subfolder_from_a_mirror() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn renamed_private_subfolder_is_published_only_if_that_is_allowed() {
     let network = StorageNetwork::start(2).await;
     network.create_all(&["site/logo", "site/drafts/logo", "site/drafts/plan"]);

@@ -98,6 +98,7 @@ impl StorageNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn file_takes_half_the_space_heals_and_returns_to_copies() {
     // A node that stalls on a busy machine is replaced at once, and returns with surplus copies.
     let mut network = StorageNetwork::start_trimming(7, &[SOON_INACTIVE]).await;
@@ -138,6 +139,7 @@ async fn file_takes_half_the_space_heals_and_returns_to_copies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn encrypted_files_ranges_and_earlier_versions_are_read_with_two_nodes_off() {
     let mut network = StorageNetwork::start_trimming(6, &LONG_DELAYS).await;
     network
@@ -220,6 +222,7 @@ async fn moved_folder_takes_its_shards_along_and_crowded_ones_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn damaged_shards_are_made_again_and_too_few_yield_no_bytes() {
     let network = StorageNetwork::start_trimming(6, &[]).await;
     network.ask("policy set / --data-shards 4").await;
@@ -247,6 +250,7 @@ async fn damaged_shards_are_made_again_and_too_few_yield_no_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn holder_of_a_shard_serves_the_whole_chunk() {
     let mut network = StorageNetwork::start_trimming(6, &LONG_DELAYS).await;
     let content = network.create("f", 2 * MIB);
@@ -282,6 +286,7 @@ async fn holder_of_a_shard_serves_the_whole_chunk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn inventory_reveals_shards_of_the_wrong_size() {
     let mut network = StorageNetwork::start_trimming(6, &LONG_DELAYS).await;
     network.ask("policy set / --data-shards 4").await;
@@ -307,6 +312,7 @@ async fn inventory_reveals_shards_of_the_wrong_size() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn rescued_shards_are_read_and_repaired_from() {
     let settings = [&LONG_DELAYS[..], &[SOON_INACTIVE]].concat();
     let mut network = StorageNetwork::start_trimming(6, &settings).await;
@@ -350,6 +356,7 @@ async fn rescued_shards_are_read_and_repaired_from() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn further_shards_of_a_healthy_chunk_are_collected() {
     let mut network = StorageNetwork::start_trimming(6, &LONG_DELAYS).await;
     network.ask("policy set / --data-shards 4").await;

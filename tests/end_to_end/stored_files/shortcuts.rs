@@ -72,7 +72,7 @@ async fn carry(mut client: TcpStream, mut server: TcpStream, fault: Fault, fault
                 let mut text = String::from_utf8_lossy(&request[..length]).into_owned();
                 match fault {
                     Fault::LostCommit if is_reused && text.starts_with("POST /api/v1/uploads/commit") => {
-                        is_doomed = faults.fetch_add(1, Ordering::Relaxed) == 0;
+                        is_doomed = faults.swap(1, Ordering::Relaxed) == 0;
                     }
                     Fault::UnknownRoutes if text.contains("/checked HTTP") || text.contains("/access HTTP") => {
                         text = text.replacen(" HTTP", "-unknown HTTP", 1);

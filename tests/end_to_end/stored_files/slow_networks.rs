@@ -38,6 +38,7 @@ impl StorageNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn chunk_may_take_longer_than_the_timeout_while_it_moves() {
     let mut network = StorageNetwork::start(0).await;
     let listener = network.add_store_behind_listener().await;
@@ -60,6 +61,7 @@ async fn chunk_may_take_longer_than_the_timeout_while_it_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn hung_node_is_avoided_after_its_first_timeout() {
     let mut network = StorageNetwork::start_with(2, &["--set", "coordinator.replication_factor=2"]).await;
     let listener = network.add_store_behind_listener().await;

@@ -38,6 +38,7 @@ async fn play(engine: Engine) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn disks_match_the_reports_after_faults() {
     play(Engine::Raft).await;
 }

@@ -72,6 +72,7 @@ async fn until_ended(process: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn stopped_pipe_stores_nothing_even_if_its_input_ends_first() {
     let network = StorageNetwork::with_dump().await;
     for (signal, code, fatal_signal) in [
@@ -126,6 +127,7 @@ async fn hangup_does_not_stop_a_command_under_nohup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn output_of_a_failed_command_is_not_stored() {
     let network = StorageNetwork::with_dump().await;
     for (options, script, status) in [
@@ -174,6 +176,7 @@ async fn output_of_a_command_is_stored_with_the_options_of_put() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn command_ends_when_put_is_stopped_or_fails() {
     let network = StorageNetwork::with_dump().await;
     // The script ignores the first request to stop, and so does its child.
@@ -218,6 +221,7 @@ async fn command_ends_when_put_is_stopped_or_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn explicit_id_cannot_be_the_name_of_a_folder() {
     let network = StorageNetwork::with_dump().await;
     network.create("file", 10);

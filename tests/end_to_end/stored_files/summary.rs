@@ -14,6 +14,7 @@ async fn summary_with(network: &StorageNetwork, field: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
     let settings = [
         "--set=coordinator.repair_delay=1h",
@@ -58,6 +59,7 @@ async fn summary_shows_degraded_files_the_repair_delay_and_the_last_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn no_repair_is_announced_for_chunks_without_a_source() {
     let settings = [&LONG_DELAYS[..], &[SOON_INACTIVE]].concat();
     let mut network = StorageNetwork::start_with(1, &settings).await;
@@ -74,6 +76,7 @@ async fn no_repair_is_announced_for_chunks_without_a_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn shared_chunks_count_for_the_file_that_remains_after_deletions() {
     let mut network = StorageNetwork::start_with(1, &[SOON_INACTIVE]).await;
     let (names, options) = (["a", "b", "c"], ["--durability", "1", "--chunk-size", "1KiB"]);

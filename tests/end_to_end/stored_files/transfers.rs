@@ -38,6 +38,7 @@ async fn assert_put_replaces_one_copy(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn files_and_folders_are_stored_and_read_back() {
     let network = StorageNetwork::start(3).await;
     let large = network.create("large", (9 << 20) + 7);
@@ -87,6 +88,7 @@ async fn files_and_folders_are_stored_and_read_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn file_keeps_its_content_until_the_new_one_is_stored() {
     let network = StorageNetwork::start(3).await;
     let old = network.create("f", 100_000);
@@ -199,6 +201,7 @@ async fn registered_file_without_content_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn upload_ignores_earlier_assignments_to_nodes_out_of_service() {
     for change in [&["decommission"][..], &["maintenance", "--for", "30m"]] {
         let network = StorageNetwork::start(3).await;

@@ -121,6 +121,7 @@ fn change(root: &Path, dice: &mut Dice) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn random_trees_come_back_identical_after_each_mirroring_put() {
     let network = StorageNetwork::start(2).await;
     for seed in 0..4 {
@@ -153,6 +154,7 @@ async fn random_trees_come_back_identical_after_each_mirroring_put() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn holes_stay_holes_and_no_file_becomes_setuid() {
     let network = StorageNetwork::start(2).await;
     fs::create_dir(network.path("d")).unwrap();
@@ -194,6 +196,7 @@ async fn stored_link_leads_no_file_out_of_the_target() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn small_files_share_their_lookups() {
     let network = StorageNetwork::start_with(2, &["--log-level=debug"]).await;
     std::fs::create_dir(network.path("many")).unwrap();
@@ -226,6 +229,7 @@ async fn small_files_share_their_lookups() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn concurrent_commands_read_a_folder_into_the_same_place() {
     let network = StorageNetwork::start(2).await;
     for number in 0..100 {

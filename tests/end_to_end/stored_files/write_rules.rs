@@ -11,6 +11,7 @@ async fn register(rest: &Rest, id: &str, hash: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn each_rule_has_its_refusal() {
     let network = StorageNetwork::start(2).await;
     let rest = network.rest();
@@ -99,6 +100,7 @@ async fn chunk_of_an_abandoned_deferred_upload_is_collected_without_approval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn chunk_of_a_deferred_upload_is_not_unknown_after_its_node_was_killed() {
     abandon_deferred_upload(true).await;
 }

@@ -36,6 +36,7 @@ impl StorageNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn commit_with_a_wrong_size_is_refused_and_spoils_nothing() {
     let network = StorageNetwork::start_with(3, &["--set=coordinator.gc_grace=1h"]).await;
     let rest = &network.rest();
@@ -66,6 +67,7 @@ async fn nodes_correct_the_size_of_a_registered_chunk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn hash_of_another_file_does_not_select_its_bytes() {
     let network = StorageNetwork::start(3).await;
     let other = network.create("other", CONTENT.len());

@@ -91,6 +91,7 @@ fn snapshot_from_the_leader_ends_a_compaction() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn power_cut_during_a_compaction_keeps_all_rows() {
     let start = |disk: &SimulatedDisk| -> Arc<StateStore> {
         let workers: Arc<dyn Workers> = Arc::new(Tasks::<SimRuntime>::default());

@@ -30,6 +30,7 @@ async fn unwritten_mib_at_backpressure(name_bytes: usize, chunks: u32) -> usize 
 }
 
 #[tokio::test]
+#[ignore = "scripts/test slow"]
 async fn long_names_wait_for_the_disk_earlier_than_ordinary_files() {
     assert_eq!(unwritten_mib_at_backpressure(3_900, 0).await, 16);
     assert_eq!(unwritten_mib_at_backpressure(100, 8).await, 32);

@@ -169,6 +169,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "scripts/test slow"]
     fn every_accepted_file_fits_in_a_response() {
         let largest = (0..40_000)
             .rev()

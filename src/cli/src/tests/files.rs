@@ -48,6 +48,7 @@ fn placements(nodes: &[&str]) -> Reaction {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn commit_with_an_unknown_outcome_is_not_denied_by_later_failures() {
     let reply = |body: Value| Reaction::reply(200, body.to_string());
     let refusal = |error, is_temporary| {

@@ -148,6 +148,7 @@ async fn database_stats_count_nodes_files_and_chunks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn large_responses_expire_a_few_at_a_time() {
     let replica = Replica::start().await;
     let nodes = ["a", "b", "c"].map(|name| name.repeat(200));

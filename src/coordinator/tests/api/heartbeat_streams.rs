@@ -229,6 +229,7 @@ async fn oversized_window_ends_the_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn server_stops_reading_when_client_reads_no_acknowledgements() {
     const WINDOWS: u64 = 30;
     // First window that the server must not process: it works on four, and a few acknowledgements may be buffered.

@@ -186,6 +186,7 @@ type Everything = (
 
 proptest! {
     #[test]
+    #[ignore = "scripts/test slow"]
     fn encoding_of_the_first_version_is_that_of_bincode(value in any::<Everything>()) {
         let bytes = bincode::serde::encode_to_vec(&value, bincode::config::standard()).unwrap();
         let encoded = encode(&value).unwrap();

@@ -210,6 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "scripts/test slow"]
     async fn upload_has_a_signed_checksum_and_may_take_longer_than_the_timeout_but_must_not_stall() {
         // One after the other: computing the checksum of one would stall the other.
         let (slow, head) = upload(32).await;

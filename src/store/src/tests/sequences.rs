@@ -66,6 +66,7 @@ fn failure_of_each_write_and_sync_loses_no_acknowledged_chunk() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn overlapping_faults_lose_nothing_and_write_nothing_below_mount_points() {
     let mut stored = 0;
     for seed in 0..40 {

@@ -107,6 +107,7 @@ async fn change(files: &Files, model: &mut Model, past: &[(Instant, Model)], dic
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn file_with_more_versions_than_several_pages_is_read_at_any_moment() {
     in_virtual_time(async {
         let scene = Scene::of(3, 3, false).await;
@@ -129,6 +130,7 @@ fn file_with_more_versions_than_several_pages_is_read_at_any_moment() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn every_earlier_moment_matches_a_model() {
     for seed in 0..4 {
         in_virtual_time(async {
@@ -246,11 +248,13 @@ fn small_chunks() -> StoreOptions {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn slow_stream_outlasts_the_upload_timeout_and_a_node_and_any_range_can_be_read() {
     stream_slowly(Vec::new());
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn encrypted_stream_is_healed_and_any_range_can_be_read() {
     stream_slowly(vec![EncryptionKey::generate().unwrap().parse().unwrap()]);
 }

@@ -38,6 +38,7 @@ impl Scene {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn pass_during_which_changes_were_missed_does_not_make_the_counts_current() {
     in_virtual_time(async {
         let scene = Scene::start(1, 1).await;
@@ -63,6 +64,7 @@ fn pass_during_which_changes_were_missed_does_not_make_the_counts_current() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn health_is_relative_to_zones_and_copies() {
     for (zones, factor, text) in [
         (1, 3, "any 2 nodes"),
@@ -82,6 +84,7 @@ fn health_is_relative_to_zones_and_copies() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn files_that_miss_a_full_zone_are_listed_until_it_has_space() {
     in_virtual_time(async {
         let mut scene = Scene::with_file(5, 2, 3).await;
@@ -115,6 +118,7 @@ fn one_node_with_space_is_not_enough_for_uploads() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn full_node_stops_uploads_only_if_their_copies_need_it() {
     for (nodes, is_refused) in [(3, true), (4, false)] {
         in_virtual_time(async {
@@ -128,6 +132,7 @@ fn full_node_stops_uploads_only_if_their_copies_need_it() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn policy_without_a_star_is_named_while_it_covers_a_neighbour() {
     in_virtual_time(async {
         let mut scene = Scene::with_file(3, 1, 3).await;
@@ -151,6 +156,7 @@ fn policy_without_a_star_is_named_while_it_covers_a_neighbour() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn wrong_witnesses_are_named_and_condemn_nobody() {
     for (kind, cause) in [
         (Kind::BlindNode, "connection fails"),
@@ -183,6 +189,7 @@ fn wrong_witnesses_are_named_and_condemn_nobody() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn sole_witness_leaves_the_answer_open() {
     in_virtual_time(async {
         let mut scene = Scene::with_file(2, 1, 1).await;
@@ -210,6 +217,7 @@ fn node_that_no_upload_reaches_is_found_without_a_copy() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn chunks_count_again_soon_after_their_disk_recovers() {
     for kind in [Kind::HungDisk, Kind::ReadErrors] {
         in_virtual_time(async {
@@ -223,6 +231,7 @@ fn chunks_count_again_soon_after_their_disk_recovers() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn repaired_outages_do_not_add_up_to_a_mass_failure() {
     in_virtual_time(async {
         let mut scene = Scene::with_file(6, 1, 2).await;
@@ -237,6 +246,7 @@ fn repaired_outages_do_not_add_up_to_a_mass_failure() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn nodes_that_boot_last_after_a_mass_failure_get_the_usual_delay() {
     in_virtual_time(async {
         let mut scene = Scene::with_file(6, 1, 3).await;
@@ -252,6 +262,7 @@ fn nodes_that_boot_last_after_a_mass_failure_get_the_usual_delay() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn flapping_node_takes_last_copies() {
     in_virtual_time(async {
         let mut scene = Scene::with_file(2, 1, 2).await;
@@ -267,6 +278,7 @@ fn flapping_node_takes_last_copies() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn added_node_gets_its_share_without_needless_moves() {
     in_virtual_time(async {
         let mut scene = Scene::with(10, 1, 3, false).await;
@@ -302,6 +314,7 @@ fn added_node_gets_its_share_without_needless_moves() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn node_that_cannot_read_or_be_read_can_be_drained() {
     for kind in [Kind::Unreachable, Kind::BlindNode] {
         in_virtual_time(async {
@@ -348,6 +361,7 @@ fn new_network_promises_no_uploads_before_the_first_one() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn replacement_that_cannot_fetch_is_named() {
     in_virtual_time(async {
         let mut scene = Scene::with_file(3, 1, 3).await;
@@ -376,6 +390,7 @@ fn answer_never_improves_while_a_node_becomes_inactive() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn unreachable_node_is_found_during_a_mass_failure() {
     in_virtual_time(async {
         let mut scene = Scene::with_file(5, 1, 3).await;
@@ -403,6 +418,7 @@ fn answers_name_a_node_that_has_no_witness() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn only_node_that_cannot_read_from_itself_makes_the_answers_unknown() {
     // The second fault is a router that does not lead back into its own network.
     for (fault, takes_uploads) in [(Kind::Unreachable, false), (Kind::BlindNode, true)] {
@@ -423,6 +439,7 @@ fn only_node_that_cannot_read_from_itself_makes_the_answers_unknown() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn false_confirmation_of_a_repair_is_found_within_three_heartbeats() {
     in_virtual_time(async {
         let mut scene = Scene::with(2, 1, 3, false).await;
@@ -446,6 +463,7 @@ fn false_confirmation_of_a_repair_is_found_within_three_heartbeats() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn copies_that_only_neighbours_can_read_are_replaced() {
     in_virtual_time(async {
         let mut scene = Scene::in_homes(6, 3, 2).await;
@@ -465,6 +483,7 @@ fn copies_that_only_neighbours_can_read_are_replaced() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn files_in_a_closed_home_are_not_promised_to_a_client_outside() {
     // With one home, no witness is outside.
     for (nodes, homes, grade) in [(4, 2, "bad"), (2, 1, "unknown")] {

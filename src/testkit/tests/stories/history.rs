@@ -60,6 +60,7 @@ async fn is_space_held(scene: &Scene) -> bool {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn garbage_waits_while_backups_fail_and_status_says_so() {
     in_virtual_time(async {
         let mut scene = Scene::from_plan(&plan_of(&[Kind::FailingBackups])).await;
@@ -79,6 +80,7 @@ fn garbage_waits_while_backups_fail_and_status_says_so() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn state_from_before_failed_backups_reads_a_replaced_file() {
     in_virtual_time(async {
         let mut scene = Scene::from_plan(&plan_of(&[Kind::FailingBackups])).await;
@@ -96,6 +98,7 @@ fn state_from_before_failed_backups_reads_a_replaced_file() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn approval_spares_kept_chunks_unless_it_includes_them() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 1, false).await;

@@ -356,6 +356,7 @@ fn purge_of_a_folder_reaches_what_was_moved_in() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn purge_goes_on_inside_a_folder_that_was_moved_in() {
     in_virtual_time(async {
         let (scene, files) = with_history().await;

@@ -50,6 +50,7 @@ fn chunk_with_a_copy_in_maintenance_counts_as_awaiting_a_node() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn disks_replaced_one_after_another_lose_no_chunk() {
     in_virtual_time(async {
         let mut scene = Scene::start(6, 3).await;
@@ -67,6 +68,7 @@ fn disks_replaced_one_after_another_lose_no_chunk() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn new_chunks_and_a_restart_do_not_hide_a_lost_disk() {
     in_virtual_time(async {
         let mut scene = Scene::start(3, 3).await;
@@ -83,6 +85,7 @@ fn new_chunks_and_a_restart_do_not_hide_a_lost_disk() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn surplus_copy_of_a_silent_node_is_kept_if_another_node_loses_its_copy() {
     in_virtual_time(async {
         let mut scene = Scene::start(2, 2).await;
@@ -116,6 +119,7 @@ fn surplus_copy_of_a_silent_node_is_kept_if_another_node_loses_its_copy() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn overwritten_file_that_a_restored_state_lacks_keeps_its_content() {
     in_virtual_time(async {
         let mut scene = Scene::start(4, 1).await;
@@ -171,6 +175,7 @@ fn typed_calls_match_the_api() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn drain_waits_for_the_disk_with_the_only_copy() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 1, false).await;
@@ -187,6 +192,7 @@ fn drain_waits_for_the_disk_with_the_only_copy() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn rollback_makes_running_nodes_report_chunks_that_hold_up_a_drain() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 1, false).await;
@@ -219,6 +225,7 @@ fn node_that_reports_more_chunks_than_are_known_is_not_drained() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn audits_replace_the_copies_of_an_unreachable_node_until_it_answers() {
     in_virtual_time(async {
         let mut scene = Scene::of(3, 2, false).await;
@@ -248,6 +255,7 @@ fn nodes_that_fail_before_reporting_their_first_chunks_stop_repair() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn read_only_node_is_draining_again_when_its_successor_dies() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 1, false).await;
@@ -292,6 +300,7 @@ fn full_nodes_and_blocked_drains_are_problems() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn last_copy_on_a_read_only_disk_returns_to_the_node_that_lost_its_own() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 2, false).await;
@@ -308,6 +317,7 @@ fn last_copy_on_a_read_only_disk_returns_to_the_node_that_lost_its_own() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn node_that_was_inactive_during_its_drain_is_needed_when_the_other_copies_are_lost() {
     for command in ["drain", "decommission"] {
         in_virtual_time(async {
@@ -340,6 +350,7 @@ fn node_that_was_inactive_during_its_drain_is_needed_when_the_other_copies_are_l
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn node_that_a_restored_state_calls_drained_has_to_list_its_chunks() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 1, false).await;
@@ -374,6 +385,7 @@ fn maintenance_says_that_it_ends_a_drain() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn slow_replacement_sends_its_chunks_again_if_they_were_collected_in_the_meantime() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 1, false).await;
@@ -457,6 +469,7 @@ fn files_of_a_restored_state_are_unconfirmed_until_their_nodes_list_them() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn files_behind_missing_permissions_are_unavailable_and_their_node_is_needed() {
     in_virtual_time(async {
         for can_be_listed in [false, true] {
@@ -499,6 +512,7 @@ fn restarted_node_replaces_another_only_once_it_was_read_at_its_address() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn node_that_only_fetched_its_copies_at_a_wrong_address_replaces_no_other() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 2, false).await;
@@ -518,6 +532,7 @@ fn node_that_only_fetched_its_copies_at_a_wrong_address_replaces_no_other() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn rolling_restart_is_possible_while_repair_is_paused_and_nothing_is_copied() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 2, false).await;
@@ -536,6 +551,7 @@ fn rolling_restart_is_possible_while_repair_is_paused_and_nothing_is_copied() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn nothing_is_deleted_while_the_replicas_disagree() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 2, false).await;
@@ -556,6 +572,7 @@ fn nothing_is_deleted_while_the_replicas_disagree() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn warnings_about_a_drain_follow_policies() {
     for (factor, copies, is_blocked) in [(3, 1, false), (2, 3, true)] {
         in_virtual_time(async move {
@@ -583,6 +600,7 @@ fn warnings_about_a_drain_follow_policies() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn node_that_outlives_its_decommission_is_unregistered_once_it_stops() {
     in_virtual_time(async {
         for is_activated in [false, true] {

@@ -56,6 +56,7 @@ impl FullNetwork {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn outage_leaves_room_for_uploads_and_the_space_returns_with_the_node() {
     in_virtual_time(async {
         let mut network = FullNetwork::at(60).await;
@@ -81,6 +82,7 @@ fn outage_leaves_room_for_uploads_and_the_space_returns_with_the_node() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn repair_without_room_waits_and_says_so_until_a_node_is_added() {
     in_virtual_time(async {
         let mut network = FullNetwork::at(85).await;
@@ -100,6 +102,7 @@ fn repair_without_room_waits_and_says_so_until_a_node_is_added() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn drain_is_refused_until_the_shards_have_another_node() {
     in_virtual_time(async {
         // The other nodes have room for the size of the shards, but each of them has a shard of every chunk.

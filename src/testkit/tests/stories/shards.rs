@@ -123,6 +123,7 @@ fn rules_and_format_agree_about_shards() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn strength_holds_through_every_change_of_layout() {
     in_virtual_time(async {
         let scene = Scene::with_whole_file(7, 1).await;
@@ -139,6 +140,7 @@ fn strength_holds_through_every_change_of_layout() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn dry_run_foresees_the_space_and_the_traffic() {
     in_virtual_time(async {
         let scene = Scene::with_whole_file(7, 1).await;
@@ -156,6 +158,7 @@ fn dry_run_foresees_the_space_and_the_traffic() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn conversion_waits_for_enough_nodes_and_zones_and_says_so() {
     in_virtual_time(async {
         let mut scene = Scene::with_whole_file(5, 1).await;
@@ -182,6 +185,7 @@ fn conversion_waits_for_enough_nodes_and_zones_and_says_so() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn shards_survive_the_loss_of_any_zone() {
     in_virtual_time(async {
         let scene = Scene::with_coded_file(8, 3).await;
@@ -196,6 +200,7 @@ fn shards_survive_the_loss_of_any_zone() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn drain_that_would_crowd_a_zone_brings_whole_copies_back() {
     in_virtual_time(async {
         // The zones have three, two and two nodes.
@@ -209,6 +214,7 @@ fn drain_that_would_crowd_a_zone_brings_whole_copies_back() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn whole_copy_that_returns_after_a_conversion_is_explained_as_surplus() {
     in_virtual_time(async {
         // Node 0 is in the zone with three nodes, so the others suffice for the shards.
@@ -234,6 +240,7 @@ fn whole_copy_that_returns_after_a_conversion_is_explained_as_surplus() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn conversion_back_without_space_says_so() {
     in_virtual_time(async {
         let mut scene = Scene::with_coded_file(7, 1).await;
@@ -251,6 +258,7 @@ fn conversion_back_without_space_says_so() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn two_nodes_may_stop_but_no_third() {
     in_virtual_time(async {
         let mut scene = Scene::with_coded_file(6, 1).await;
@@ -276,6 +284,7 @@ fn two_nodes_may_stop_but_no_third() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn lost_and_drained_shards_are_made_again() {
     in_virtual_time(async {
         let mut scene = Scene::with_coded_file(8, 1).await;
@@ -289,6 +298,7 @@ fn lost_and_drained_shards_are_made_again() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn without_a_spare_node_a_loss_brings_whole_copies_back() {
     in_virtual_time(async {
         let mut scene = Scene::with_coded_file(6, 1).await;
@@ -300,6 +310,7 @@ fn without_a_spare_node_a_loss_brings_whole_copies_back() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn shard_of_an_earlier_layout_is_only_surplus() {
     in_virtual_time(async {
         let mut scene = Scene::with_coded_file(8, 1).await;
@@ -322,6 +333,7 @@ fn shard_of_an_earlier_layout_is_only_surplus() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn shard_on_two_nodes_counts_once() {
     in_virtual_time(async {
         // The state forgets the node that has replaced a lost shard, and has the same shard made again.
@@ -345,6 +357,7 @@ fn shard_on_two_nodes_counts_once() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn audits_find_false_shards_with_valid_checksums() {
     in_virtual_time(async {
         let mut scene = Scene::with_coded_file(7, 1).await;
@@ -359,6 +372,7 @@ fn audits_find_false_shards_with_valid_checksums() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn backup_from_before_or_after_a_conversion_finds_the_files() {
     in_virtual_time(async {
         let mut scene = Scene::with_whole_file(7, 1).await;
@@ -396,6 +410,7 @@ fn random_stories_of_networks_with_coding_that_once_failed_keep_all_properties()
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn lost_file_can_be_stored_again_on_the_nodes_with_its_last_shards() {
     in_virtual_time(async {
         let mut scene = Scene::with_coded_file(6, 1).await;
@@ -412,6 +427,7 @@ fn lost_file_can_be_stored_again_on_the_nodes_with_its_last_shards() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn dry_run_foresees_whole_copies_if_a_wider_layout_lacks_nodes() {
     in_virtual_time(async {
         let scene = Scene::with_coded_file(6, 1).await;
@@ -431,6 +447,7 @@ fn dry_run_foresees_whole_copies_if_a_wider_layout_lacks_nodes() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn shards_outlast_an_outdated_policy_and_a_drain_until_the_hold_ends() {
     in_virtual_time(async {
         let scene = Scene::with_coded_file(6, 1).await;

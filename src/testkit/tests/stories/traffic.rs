@@ -34,6 +34,7 @@ fn inventory_lists_only_the_parts_that_differ() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn node_that_passes_challenges_on_cannot_displace_the_good_copy() {
     let mut forwarded = 0;
     // Trimming would keep the copy of one of the two.

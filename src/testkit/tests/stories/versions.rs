@@ -89,6 +89,7 @@ fn pages_of_any_size_have_each_version_and_folder_once() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn versions_expire_around_a_folder_that_keeps_them_and_inside_it_once_withdrawn() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 1, false).await;
@@ -117,6 +118,7 @@ fn versions_expire_around_a_folder_that_keeps_them_and_inside_it_once_withdrawn(
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn marker_expires_only_after_the_versions_below_it() {
     in_virtual_time(async {
         let mut scene = Scene::of(2, 1, false).await;

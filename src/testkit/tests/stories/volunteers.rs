@@ -83,6 +83,7 @@ impl Scene {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn laptops_that_sleep_together_cause_no_copies_until_they_are_overdue() {
     in_virtual_time(async {
         let mut scene = Scene::with_laptops(2, 5, 3).await;
@@ -98,6 +99,7 @@ fn laptops_that_sleep_together_cause_no_copies_until_they_are_overdue() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn chunk_that_would_be_left_with_one_copy_keeps_an_extra_one() {
     in_virtual_time(async {
         let mut scene = Scene::with_laptops(1, 4, 2).await;
@@ -114,6 +116,7 @@ fn chunk_that_would_be_left_with_one_copy_keeps_an_extra_one() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn failure_during_the_night_is_repaired_at_once() {
     in_virtual_time(async {
         let mut scene = Scene::with_laptops(1, 5, 3).await;
@@ -127,6 +130,7 @@ fn failure_during_the_night_is_repaired_at_once() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn status_suggests_the_setting_for_a_node_that_keeps_returning() {
     in_virtual_time(async {
         let mut scene = Scene::of(1, 1, false).await;
@@ -152,6 +156,7 @@ fn status_suggests_the_setting_for_a_node_that_keeps_returning() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn node_without_traffic_is_absent_but_not_condemned() {
     in_virtual_time(async {
         let mut scene = Scene::with_laptops(0, 4, 3).await;
@@ -196,6 +201,7 @@ fn throttled_node_hands_over_its_only_copies() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn node_pauses_and_leaves_but_changes_nothing_else() {
     in_virtual_time(async {
         let mut scene = Scene::with_laptops(0, 4, 2).await;
@@ -242,6 +248,7 @@ fn node_pauses_and_leaves_but_changes_nothing_else() {
 }
 
 #[test]
+#[ignore = "scripts/test slow"]
 fn decommission_waits_for_a_laptop_that_it_needs() {
     in_virtual_time(async {
         let mut scene = Scene::with_laptops(1, 4, 3).await;

@@ -7,6 +7,7 @@ use zephyrfs_tests::{Rest, until};
 use super::site::{Site, problem, trusted_by, until_logged};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn node_that_was_off_is_named_before_a_removal_and_catches_up_later() {
     let mut site = Site::new();
     site.init().await;
@@ -64,6 +65,7 @@ async fn node_that_was_off_is_named_before_a_removal_and_catches_up_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn first_replica_that_restarts_empty_without_peers_names_the_real_cluster() {
     let mut site = Site::new();
     site.init().await;
@@ -83,6 +85,7 @@ async fn first_replica_that_restarts_empty_without_peers_names_the_real_cluster(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn node_accepts_a_ca_from_a_replica_only_with_a_signature() {
     let mut site = Site::new();
     site.settings.push("tls.node_cert_validity=10s");
@@ -125,6 +128,7 @@ async fn node_accepts_a_ca_from_a_replica_only_with_a_signature() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn replica_with_another_node_ca_is_not_ready_until_it_gets_the_right_one() {
     let mut site = Site::new();
     site.init().await;
@@ -157,6 +161,7 @@ async fn replica_with_another_node_ca_is_not_ready_until_it_gets_the_right_one()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn folder_without_a_recovery_key_is_completed() {
     let mut site = Site::new();
     let name = site.name(1);

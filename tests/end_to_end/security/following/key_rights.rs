@@ -67,6 +67,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn only_users_get_keys_and_a_gateway_only_those_of_public_files() {
     let mut site = Site::new();
     site.init().await;
@@ -184,6 +185,7 @@ async fn writes_need_the_current_key_of_their_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn renamed_folder_takes_its_keys_along_and_its_name_gets_a_new_one() {
     let mut site = Site::new();
     site.init().await;

@@ -251,6 +251,7 @@ async fn live(databases: [Option<String>; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn nodes_and_gateway_follow_growth_a_move_new_cas_and_a_recovery() {
     Box::pin(live([None, None])).await;
 }

@@ -135,6 +135,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn no_key_is_in_a_log_a_dump_or_the_database() {
     let (mut site, stores) = Site::with_encrypted_files(None).await;
     site.check_files().await;
@@ -193,6 +194,7 @@ async fn swap_recovery_keys(database: Option<String>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn swapping_the_recovery_key_on_one_replica_or_on_all_loses_no_key() {
     Box::pin(swap_recovery_keys(None)).await;
 }
@@ -205,6 +207,7 @@ async fn swapping_the_recovery_key_loses_no_key_on_postgres() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn replica_with_only_wrong_keys_refuses_and_overwrites_nothing() {
     let (mut site, _stores) = Site::with_encrypted_files(None).await;
     let before = site.wrapped_secret().await;
@@ -266,6 +269,7 @@ async fn recover_encrypted_files([first, second]: [Option<String>; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn recovery_from_a_node_reads_encrypted_files() {
     Box::pin(recover_encrypted_files([None, None])).await;
 }
@@ -279,6 +283,7 @@ async fn recovery_from_a_node_reads_encrypted_files_on_postgres() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn restore_of_a_plain_backup_reads_encrypted_files() {
     let (mut site, _stores) = Site::with_encrypted_files(None).await;
     site.wrapped_secret().await;

@@ -8,6 +8,7 @@ use zephyrfs_tests::{TestStore, until, until_ok};
 use super::site::{Site, backups_on, problem};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn unchanged_cluster_sends_no_backup_but_a_damaged_one_is_replaced() {
     let mut site = Site::new();
     site.init().await;
@@ -26,6 +27,7 @@ async fn unchanged_cluster_sends_no_backup_but_a_damaged_one_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn new_recovery_key_gets_a_backup_at_once() {
     let mut site = Site::new();
     site.settings.push("backup.node_interval=1h");
@@ -43,6 +45,7 @@ async fn new_recovery_key_gets_a_backup_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn revocation_reaches_the_nodes_long_before_the_next_round() {
     let mut site = Site::new();
     site.settings.push("backup.node_interval=150s");
@@ -79,6 +82,7 @@ async fn revocation_reaches_the_nodes_long_before_the_next_round() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn dry_run_beside_the_cluster_fetches_a_backup_from_a_node_and_changes_nothing() {
     let mut site = Site::new();
     site.init().await;
@@ -116,6 +120,7 @@ async fn dry_run_beside_the_cluster_fetches_a_backup_from_a_node_and_changes_not
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn recovery_from_an_older_file_keeps_the_revocations_that_a_node_has() {
     let mut site = Site::new();
     site.init().await;
@@ -144,6 +149,7 @@ async fn recovery_from_an_older_file_keeps_the_revocations_that_a_node_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn newer_backup_that_turns_up_after_a_recovery_is_named_and_can_be_used() {
     let mut site = Site::new();
     site.init().await;
@@ -187,6 +193,7 @@ async fn recovery_is_refused_while_a_replica_answers_with_a_certificate_that_is_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn recovery_at_a_new_address_holds_deletions_and_readmits_a_later_node() {
     let mut site = Site::new();
     site.init().await;

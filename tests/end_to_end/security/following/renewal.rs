@@ -96,6 +96,7 @@ async fn cluster_of_the_last_release_gets_lasting_certificates_while_it_runs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn cluster_whose_certificates_and_cas_have_expired_returns_without_a_restart() {
     let mut site = Site::new();
     site.init_folder().await;

@@ -77,6 +77,7 @@ impl StorageNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn nodes_on_loopback_forward_only_on_request() {
     let network = StorageNetwork::start(4).await;
     assert!(network.times_sent("auto", &[]).await >= 3);
@@ -87,6 +88,7 @@ async fn nodes_on_loopback_forward_only_on_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn client_sends_the_copies_that_old_or_lying_nodes_do_not_forward() {
     let lie = ("201 Created\r\n", "201 Created\r\nforward-to: all\r\n");
     let no_offer = ("forward-rate:", "unknown-name:");
@@ -102,6 +104,7 @@ async fn client_sends_the_copies_that_old_or_lying_nodes_do_not_forward() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn node_forwards_only_complete_uploads_and_only_to_assigned_nodes() {
     let network = StorageNetwork::start_with(4, &LONG_DELAYS).await;
     let content = network.create("f", 1_000);
@@ -162,6 +165,7 @@ async fn node_forwards_only_complete_uploads_and_only_to_assigned_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn slow_node_delays_only_a_file_that_cannot_do_without_it() {
     let mut network = StorageNetwork::start_with(2, &LONG_DELAYS).await;
     let connections = network.add_slow_store().await;
@@ -179,6 +183,7 @@ async fn slow_node_delays_only_a_file_that_cannot_do_without_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn needed_copy_moves_from_a_slow_node_to_a_spare_one() {
     let mut network = StorageNetwork::start_with(3, &LONG_DELAYS).await;
     network.add_slow_store().await;

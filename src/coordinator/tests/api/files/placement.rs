@@ -337,6 +337,7 @@ async fn conflict_names_chunk_position_in_the_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn upload_gets_another_node_for_one_that_has_just_failed() {
     let replica = Replica::start().await;
     for id in ["a", "b", "c", "d"] {

@@ -181,6 +181,7 @@ async fn stalled_large_bodies_do_not_block_small_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn slow_reader_of_a_large_response_delays_only_other_large_reads() {
     let replica = Replica::start_with(|settings| {
         settings.rest.body_memory = zephyrfs_api::BodyMemory::new(4 << 20);

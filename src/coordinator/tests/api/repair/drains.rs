@@ -102,6 +102,7 @@ async fn copy_that_is_expected_on_a_faulty_node_counts_as_left() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "scripts/test slow"]
 async fn all_copies_on_a_large_missing_disk_count_as_left() {
     let replica = Replica::start().await;
     replica.register_nodes(&["n1", "n2", "n3"]).await;

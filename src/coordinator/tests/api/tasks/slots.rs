@@ -77,6 +77,7 @@ async fn deletions_leave_slots_for_copies_and_are_limited_per_node() {
 }
 
 #[tokio::test]
+#[ignore = "scripts/test slow"]
 async fn repair_reserves_space_only_for_assigned_tasks() {
     let mut leader = Leader::start_with(|policy| policy.replication_factor = 2).await;
     leader.replica.register_nodes(&["a", "b"]).await;
@@ -203,6 +204,7 @@ async fn two_of_three(leader: &Leader, id: &str, count: usize) {
 }
 
 #[tokio::test]
+#[ignore = "scripts/test slow"]
 async fn last_copies_bypass_the_repair_window() {
     let mut leader = Leader::start().await;
     let nodes: Vec<String> = (0..20).map(|number| format!("n{number}")).collect();

@@ -180,6 +180,7 @@ async fn read_to_end(watch: &mut Watch) -> (usize, ServiceError) {
 }
 
 #[tokio::test]
+#[ignore = "scripts/test slow"]
 async fn slow_watcher_is_disconnected_when_its_events_are_discarded() {
     let replica = Replica::start().await;
     replica.register_nodes(&["n1"]).await;
