@@ -1985,8 +1985,7 @@ pub struct CreateInvitationRequest {
     pub node_id: ::prost::alloc::string::String,
     /// Time for which these nodes may sleep unless they declare another, such as `3d`; at most `coordinator.max_away`. Empty: none.
     #[prost(string, tag = "5")]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub away_for: ::prost::alloc::string::String,
 }
 /// A new invitation.
@@ -2114,8 +2113,7 @@ pub struct IssueTicketsRequest {
     pub chunks: ::prost::alloc::vec::Vec<ChunkOnNode>,
     /// For `assemble`: the ticket that the client has shown to the node.
     #[prost(string, tag = "5")]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub client_ticket: ::prost::alloc::string::String,
 }
 /// A chunk on a storage node.
@@ -2594,13 +2592,11 @@ pub struct NewUpload {
     pub nonce: ::prost::alloc::string::String,
     /// Store plain content even in a folder whose files are all encrypted.
     #[prost(bool, tag = "12")]
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_unencrypted: bool,
     /// For operators: the content is stored already, and is being encrypted in place. No quota or policy refuses the begin.
     #[prost(bool, tag = "13")]
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_place: bool,
 }
 /// A chunk of an upload.
@@ -2775,18 +2771,15 @@ pub struct UploadCommit {
     pub receipts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Up to 64 vouchers that nodes have given for these chunks instead of reporting them at once. Invalid ones are ignored.
     #[prost(string, repeated, tag = "6")]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Checked again before the file appears.
     #[prost(message, optional, tag = "7")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: ::core::option::Option<WriteRules>,
     /// Needed if the begin was deferred.
     #[prost(message, optional, tag = "8")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferred: ::core::option::Option<DeferredBegin>,
     /// Where versioning is on, even equal content becomes a new version.
     #[prost(message, optional, tag = "9")]
@@ -3035,18 +3028,15 @@ pub struct PurgeVersionsRequest {
     pub dry_run: bool,
     /// `file_id` is a folder, and ends with a slash; `/` stands for all files. Repeat the request until no `next_page_token` is returned.
     #[prost(bool, tag = "3")]
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recursive: bool,
     /// With `recursive`: the `next_page_token` of the previous response.
     #[prost(string, optional, tag = "4")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub page_token: ::core::option::Option<::prost::alloc::string::String>,
     /// Also purge versions that have only a governance lock.
     #[prost(bool, tag = "5")]
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bypass_governance: bool,
 }
 #[derive(serde::Serialize, serde::Deserialize, crate::ToSchema)]
@@ -3153,39 +3143,32 @@ pub struct ComposeFileRequest {
     pub dry_run: bool,
     /// If the target has equal content, it keeps the type and the values that this request leaves out.
     #[prost(bool, tag = "12")]
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub merge_metadata: bool,
     /// If the target has equal content, it keeps its mode and time, even if the source has others.
     #[prost(bool, tag = "13")]
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_attributes: bool,
     /// As in a commit, for the chunks of all sources.
     #[prost(string, repeated, tag = "14")]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vouchers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// As in a commit, if the limits have `checks_commits`.
     #[prost(message, optional, tag = "15")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rules: ::core::option::Option<WriteRules>,
     /// As in a commit, for the last source.
     #[prost(message, optional, tag = "16")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deferred: ::core::option::Option<DeferredBegin>,
     /// Copy or move a file even if that makes it public, and move it even if its new policy protects it less.
     #[prost(bool, tag = "20")]
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_weaker_policy: bool,
     /// This is the first move of a whole folder, whose old prefix this is. The folder's history then follows it. Only the move of one
     /// file that keeps its path below the folder has this effect.
     #[prost(string, optional, tag = "21")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renames_folder: ::core::option::Option<::prost::alloc::string::String>,
     /// As in a commit.
     #[prost(message, optional, tag = "22")]
@@ -3459,13 +3442,11 @@ pub struct SetPolicyRequest {
     pub dry_run: bool,
     /// Time after its last write at which a file is deleted, such as `90d`. Empty clears the setting.
     #[prost(string, optional, tag = "6")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expire_after: ::core::option::Option<::prost::alloc::string::String>,
     /// `required` refuses new content that its client has not encrypted, `optional` accepts it. Empty clears the setting.
     #[prost(string, optional, tag = "7")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: ::core::option::Option<::prost::alloc::string::String>,
     /// `on` lets everybody read the current files that are not encrypted, `including-encrypted` the others too, and `off` none. The
     /// first two need a folder. Empty clears the setting.
@@ -3478,13 +3459,11 @@ pub struct SetPolicyRequest {
     pub is_lifecycle_rule: bool,
     /// Large chunks become shards, any this many of which restore them: 2 to 6, or 1 for whole copies. 0 clears the setting.
     #[prost(uint32, optional, tag = "10")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_shards: ::core::option::Option<u32>,
     /// Room for versions in bytes, besides what the current files leave of the quota. 0 clears the setting.
     #[prost(int64, optional, tag = "11")]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_budget: ::core::option::Option<i64>,
     /// Versioning and locks. An empty text clears a setting.
     #[prost(message, optional, tag = "12")]
