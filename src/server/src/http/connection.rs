@@ -80,7 +80,7 @@ pub(super) async fn serve(
         .max_buf_size(options.buffer_size)
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(app));
     let mut connection = pin!(connection);
-    // Each connection gets an answer to its first request, because clients do not repeat that one.
+    // The end of keep-alive waits for the first request, because clients do not repeat that one.
     let no_longer_kept = async {
         first_request.await;
         end_of_keep_alive(options.keep_alive.clone()).await;
