@@ -87,13 +87,17 @@ pub enum Progress {
 pub struct CertificateFolder(pub PathBuf);
 
 fn load(certificate: &Path, key: &Path) -> Result<Certificates, TlsError> {
-    Certificates::load(TlsFiles {
+    Certificates::load(files(certificate, key))
+}
+
+fn files(certificate: &Path, key: &Path) -> TlsFiles {
+    TlsFiles {
         certificate: certificate.to_owned(),
         key: key.to_owned(),
         ca: None,
         peer: None,
         usage: Usage::Server,
-    })
+    }
 }
 
 fn file_error(path: &Path) -> impl FnOnce(io::Error) -> CertificateError {
@@ -196,33 +200,35 @@ pub struct PublicCertificate {
     folder: CertificateFolder,
     certificates: Certificates,
     failure: Arc<Mutex<Option<String>>>,
+    /// The chain that is served in place of unusable files, and the reason.
+    stand_in: Option<(Vec<Vec<u8>>, String)>,
 }
 
 impl PublicCertificate {
-    /// Loads the certificate. Until a CA has issued the first one, a self-signed one takes its place.
+    /// Loads the certificate. A self-signed one takes its place until a CA has issued the first one, or while the files are unusable.
     ///
     /// # Errors
-    /// If the files cannot be used.
+    /// If no certificate can be created.
     pub fn open(
         host: &str,
         source: CertificateSource,
         folder: CertificateFolder,
     ) -> Result<Self, CertificateError> {
-        let pair = folder.pair();
-        let certificates = match (&source, load(&pair, &pair)) {
-            (_, Ok(certificates)) => certificates,
-            // A service gets a copy, because only root may read the original.
-            (CertificateSource::Files { certificate, key }, Err(_)) => load(certificate, key)?,
-            (_, Err(error)) => {
-                if pair.exists() {
-                    tracing::warn!(%error, "Replacing the hub's public certificate");
-                }
-                let issued = self_signed(host)?;
-                if source == CertificateSource::SelfSigned {
-                    folder.write(SELF_SIGNED, &issued.certificate)?;
-                }
-                folder.write_pair(&issued)?;
-                load(&pair, &pair)?
+        let mut stand_in = None;
+        let certificates = match load_or_create(host, &source, &folder) {
+            Ok(certificates) => certificates,
+            Err(error) => {
+                tracing::warn!(%error, "Browsers get a self-signed certificate until the public one can be used");
+                let pair = folder.pair();
+                let awaited = match &source {
+                    CertificateSource::Files { certificate, key } if !pair.exists() => {
+                        files(certificate, key)
+                    }
+                    _ => files(&pair, &pair),
+                };
+                let certificates = Certificates::standing_in_for(awaited, self_signed(host)?)?;
+                stand_in = Some((certificates.chain(), error.to_string()));
+                certificates
             }
         };
         Ok(Self {
@@ -231,6 +237,7 @@ impl PublicCertificate {
             folder,
             certificates,
             failure: Arc::default(),
+            stand_in,
         })
     }
 
@@ -241,6 +248,11 @@ impl PublicCertificate {
 
     /// Says what the operator must know about the certificate, if anything.
     pub fn warning(&self) -> Option<String> {
+        if let Some((chain, reason)) = &self.stand_in
+            && *chain == self.certificates.chain()
+        {
+            return Some(format!("no public certificate: {reason}"));
+        }
         let expiry = self.certificates.expiry().certificate;
         let CertificateSource::Acme(_) = self.source else {
             return expiry.warning("public certificate, from --tls-cert,");
@@ -315,6 +327,30 @@ impl PublicCertificate {
     }
 }
 
+fn load_or_create(
+    host: &str,
+    source: &CertificateSource,
+    folder: &CertificateFolder,
+) -> Result<Certificates, CertificateError> {
+    let pair = folder.pair();
+    match (source, load(&pair, &pair)) {
+        (_, Ok(certificates)) => Ok(certificates),
+        // A service gets a copy, because only root may read the original.
+        (CertificateSource::Files { certificate, key }, Err(_)) => Ok(load(certificate, key)?),
+        (_, Err(error)) => {
+            if pair.exists() {
+                tracing::warn!(%error, "Replacing the hub's public certificate");
+            }
+            let issued = self_signed(host)?;
+            if *source == CertificateSource::SelfSigned {
+                folder.write(SELF_SIGNED, &issued.certificate)?;
+            }
+            folder.write_pair(&issued)?;
+            Ok(load(&pair, &pair)?)
+        }
+    }
+}
+
 /// Browsers do not accept the cluster's CA, whose key is of the type Ed25519. The library's default dates never expire.
 fn self_signed(host: &str) -> Result<Issued, rcgen::Error> {
     let mut params = CertificateParams::new([host.trim_matches(['[', ']']).to_owned()])?;
@@ -380,6 +416,29 @@ mod tests {
 
         fs::write(folder.pair(), "").unwrap();
         assert_ne!(open().certificates().chain(), first.certificates().chain());
+    }
+
+    #[test]
+    fn self_signed_certificate_stands_in_until_the_own_one_can_be_read() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("own.pem");
+        let source = CertificateSource::Files {
+            certificate: path.clone(),
+            key: path.clone(),
+        };
+        let opened =
+            PublicCertificate::open("nas", source, CertificateFolder(directory.path().to_owned())).unwrap();
+        assert!(opened.certificates().is_for("nas"));
+        assert!(opened.warning().unwrap().contains("own.pem"));
+
+        let own = super::self_signed("nas").unwrap();
+        fs::write(path, own.certificate.clone() + &own.key).unwrap();
+        opened.certificates().reload();
+        assert_eq!(
+            opened.certificates().chain(),
+            zephyrfs_tls::from_pem(&own.certificate)
+        );
+        assert_eq!(opened.warning(), None);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use rustls::{ClientConfig, ServerConfig};
 
 use crate::error::TlsError;
 use crate::files::{Contents, TlsFiles, Usage};
+use crate::issue::Issued;
 use crate::loaded::{Loaded, Port, Validity};
 use crate::revocation::Revoked;
 
@@ -127,6 +128,24 @@ impl Certificates {
     /// [`TlsError`].
     pub fn load(files: TlsFiles) -> Result<Self, TlsError> {
         let contents = files.read()?;
+        Self::with_contents(files, contents)
+    }
+
+    /// Uses a certificate in memory, until [`Self::reload`] finds usable files.
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn standing_in_for(files: TlsFiles, issued: Issued) -> Result<Self, TlsError> {
+        let contents = Contents {
+            certificate: issued.certificate.into_bytes(),
+            key: issued.key.into_bytes(),
+            ca: None,
+            peer: None,
+        };
+        Self::with_contents(files, contents)
+    }
+
+    fn with_contents(files: TlsFiles, contents: Contents) -> Result<Self, TlsError> {
         let revoked = Revoked::default();
         let loaded = Loaded::new(&files, &contents, &revoked)?;
         warn_about(&loaded, &files);
