@@ -1,7 +1,7 @@
 # Image zephyrfs/coordinator, which also contains the entrypoints `store` and `gateway`:
 #
-#   docker build -t zephyrfs/coordinator:0.20.0 .
-#   docker run -p 8080:8080 -p 8090:8090 -p 8091:8091 -v coordinator:/data zephyrfs/coordinator:0.20.0
+#   docker build -t zephyrfs/coordinator:0.21.0 .
+#   docker run -p 8080:8080 -p 8090:8090 -p 8091:8091 -v coordinator:/data zephyrfs/coordinator:0.21.0
 #
 # Both base images are pinned by digest; the tag only names the version. Update them together: they must have the same
 # Debian release, because the program needs the C library that it was built with.

@@ -11,7 +11,7 @@
 name: zephyrfs-coordinator-postgres
 
 x-coordinator: &coordinator
-  image: zephyrfs/coordinator:0.20.0
+  image: zephyrfs/coordinator:0.21.0
   # coordinator-1 builds the image for all services.
   pull_policy: never
   # On SIGTERM an instance releases its lease and finishes requests. That takes less time than this.

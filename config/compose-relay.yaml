@@ -9,7 +9,7 @@ name: zephyrfs-relay
 
 services:
   relay:
-    image: zephyrfs/coordinator:0.20.0
+    image: zephyrfs/coordinator:0.21.0
     build: ..
     pull_policy: never
     entrypoint: [gateway, relay]

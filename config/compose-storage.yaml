@@ -11,7 +11,7 @@
 name: zephyrfs-coordinator
 
 x-store: &store
-  image: zephyrfs/coordinator:0.20.0
+  image: zephyrfs/coordinator:0.21.0
   # coordinator-1 builds the image for all services.
   pull_policy: never
   entrypoint: [store]
@@ -102,7 +102,7 @@ services:
       start_period: 30s
 
   client:
-    image: zephyrfs/coordinator:0.20.0
+    image: zephyrfs/coordinator:0.21.0
     pull_policy: never
     profiles: [client]
     entrypoint: [coordinator]

@@ -7,7 +7,7 @@ name: zephyrfs-volunteer
 
 services:
   store:
-    image: zephyrfs/coordinator:0.20.0
+    image: zephyrfs/coordinator:0.21.0
     build: ..
     pull_policy: never
     entrypoint: [store]

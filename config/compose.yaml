@@ -10,7 +10,7 @@
 name: zephyrfs-coordinator
 
 x-coordinator: &coordinator
-  image: zephyrfs/coordinator:0.20.0
+  image: zephyrfs/coordinator:0.21.0
   # coordinator-1 builds the image for all services.
   pull_policy: never
   # On SIGTERM a replica transfers leadership, finishes requests and writes its state. That takes less time than this.

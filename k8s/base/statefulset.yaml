@@ -62,7 +62,7 @@ spec:
               app.kubernetes.io/name: coordinator
       containers:
         - name: coordinator
-          image: zephyrfs/coordinator:0.20.0
+          image: zephyrfs/coordinator:0.21.0
           env:
             - name: POD_NAMESPACE
               valueFrom:

@@ -2,6 +2,6 @@ apiVersion: v2
 name: zephyrfs
 description: Coordinators of a ZephyrFS storage network, and optionally storage nodes
 type: application
-version: 0.20.0
-appVersion: 0.20.0
+version: 0.21.0
+appVersion: 0.21.0
 kubeVersion: ">=1.27.0-0"

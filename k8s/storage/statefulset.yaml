@@ -46,7 +46,7 @@ spec:
                     app.kubernetes.io/name: store
       containers:
         - name: store
-          image: zephyrfs/coordinator:0.20.0
+          image: zephyrfs/coordinator:0.21.0
           command: [store]
           env:
             - name: POD_NAMESPACE

@@ -68,6 +68,8 @@ macro_rules! with_rpcs {
             LearnCluster
             ReportKnowledge
             FetchBackup
+            FollowChanges
+            ShowBackups
             ReturnBackup
             RehearseRecovery
             CompareInventory

@@ -1591,7 +1591,7 @@ pub struct DataSummary {
     #[serde(default)]
     #[schema(required)]
     pub backup: ::core::option::Option<HealthAnswer>,
-    /// Time of that backup in Unix seconds. Null if there is none.
+    /// Time up to which that backup has all changes, in Unix seconds. Null if there is none.
     #[prost(int64, optional, tag = "14")]
     #[serde(default)]
     #[schema(required)]
@@ -3921,6 +3921,34 @@ pub struct FetchBackupResponse {
     pub content: ::prost::alloc::vec::Vec<u8>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowChangesRequest {
+    #[prost(string, tag = "1")]
+    pub node_id: ::prost::alloc::string::String,
+    /// Labels of the intact backups on its disks. After an append, the new label is enough.
+    #[prost(string, repeated, tag = "2")]
+    pub backups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The node would fetch a new backup now.
+    #[prost(bool, tag = "3")]
+    pub accepts_base: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangesPart {
+    /// Label of a new backup that the node should get with FetchBackup; empty if there is none.
+    #[prost(string, tag = "1")]
+    pub base: ::prost::alloc::string::String,
+    /// Up to 64 KiB of the bytes to append. They begin with the label that the backup then has.
+    #[prost(bytes = "vec", tag = "2")]
+    pub content: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShowBackupsRequest {
+    /// Labels of the intact backups on the node's disks.
+    #[prost(string, repeated, tag = "1")]
+    pub backups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShowBackupsResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReturnBackupRequest {
     #[prost(string, tag = "1")]
     pub node_id: ::prost::alloc::string::String,
@@ -3936,6 +3964,9 @@ pub struct ReturnBackupRequest {
     /// 64 KiB, or the rest of the backup.
     #[prost(bytes = "vec", tag = "5")]
     pub content: ::prost::alloc::vec::Vec<u8>,
+    /// Those of `backups` after which the cluster has gone on without sending changes to this node.
+    #[prost(string, repeated, tag = "6")]
+    pub outdated: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReturnBackupResponse {
@@ -5955,6 +5986,69 @@ pub mod coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Confirms that the node has synced its backups, and waits for the next changes to append. The stream ends after them.
+        /// Call it again at once, while the responses to heartbeats have the metadata `follow-changes`. FAILED_PRECONDITION if the
+        /// node is not needed.
+        pub async fn follow_changes(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FollowChangesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::ChangesPart>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/FollowChanges",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "FollowChanges",
+                    ),
+                );
+            self.inner.server_streaming(req, path, codec).await
+        }
+        /// Shows a node's backups to a replica that does not know the node. It needs no credentials. The replica stops if they prove
+        /// that it was replaced, or that it has started without its data.
+        pub async fn show_backups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ShowBackupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShowBackupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/zephyrfs.coordinator.CoordinatorService/ShowBackups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "zephyrfs.coordinator.CoordinatorService",
+                        "ShowBackups",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Offers a node's backups to `coordinator backup recover`, and sends the parts that it asks for. That command answers
         /// all other RPCs with UNAVAILABLE and the metadata `recovering`. Replicas refuse this one with FAILED_PRECONDITION,
         /// except during a dry run of that command.
@@ -6595,6 +6689,31 @@ pub mod coordinator_service_server {
             request: tonic::Request<super::FetchBackupRequest>,
         ) -> std::result::Result<
             tonic::Response<super::FetchBackupResponse>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the FollowChanges method.
+        type FollowChangesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::ChangesPart, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Confirms that the node has synced its backups, and waits for the next changes to append. The stream ends after them.
+        /// Call it again at once, while the responses to heartbeats have the metadata `follow-changes`. FAILED_PRECONDITION if the
+        /// node is not needed.
+        async fn follow_changes(
+            &self,
+            request: tonic::Request<super::FollowChangesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<Self::FollowChangesStream>,
+            tonic::Status,
+        >;
+        /// Shows a node's backups to a replica that does not know the node. It needs no credentials. The replica stops if they prove
+        /// that it was replaced, or that it has started without its data.
+        async fn show_backups(
+            &self,
+            request: tonic::Request<super::ShowBackupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ShowBackupsResponse>,
             tonic::Status,
         >;
         /// Offers a node's backups to `coordinator backup recover`, and sends the parts that it asks for. That command answers
@@ -9661,6 +9780,99 @@ pub mod coordinator_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FetchBackupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/FollowChanges" => {
+                    #[allow(non_camel_case_types)]
+                    struct FollowChangesSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::ServerStreamingService<super::FollowChangesRequest>
+                    for FollowChangesSvc<T> {
+                        type Response = super::ChangesPart;
+                        type ResponseStream = T::FollowChangesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FollowChangesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::follow_changes(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FollowChangesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/zephyrfs.coordinator.CoordinatorService/ShowBackups" => {
+                    #[allow(non_camel_case_types)]
+                    struct ShowBackupsSvc<T: CoordinatorService>(pub Arc<T>);
+                    impl<
+                        T: CoordinatorService,
+                    > tonic::server::UnaryService<super::ShowBackupsRequest>
+                    for ShowBackupsSvc<T> {
+                        type Response = super::ShowBackupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ShowBackupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as CoordinatorService>::show_backups(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ShowBackupsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

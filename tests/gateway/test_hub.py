@@ -36,10 +36,11 @@ class Hub:
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(root), "LOG_FORMAT": "text"}
         self.setup = ["hub", "localhost", f"--port={self.port}", f"--dir={self.directory}", "--foreground"]
 
-    def attempt(self, *arguments, program="coordinator", **options):
+    def attempt(self, *arguments, program="coordinator", environment=None, **options):
         command = [self.binaries / program, *arguments]
+        environment = self.environment | (environment or {})
         return subprocess.run(
-            command, cwd=self.root, env=self.environment, capture_output=True, text=True, timeout=180, **options
+            command, cwd=self.root, env=environment, capture_output=True, text=True, timeout=180, **options
         )
 
     def run(self, *arguments, **options):
@@ -78,15 +79,6 @@ class Hub:
         for node in nodes:
             node.wait_for_log("Registered")
         return nodes
-
-    def back_up_often(self):
-        config = self.replica / "config.yaml"
-        config.write_text(config.read_text().replace("backup:\n", "backup:\n  node_interval: 2s\n"))
-
-    def files_in_backup(self):
-        rehearsal = self.attempt("backup", "recover", "localhost", f"--dir={self.directory}", "--dry-run", *ALL_NODES)
-        found = re.search(r"Files +(\d+)", rehearsal.stdout)
-        return int(found[1]) if found else 0
 
     def request(self, method, path, token=None, **options):
         headers = options.pop("headers", {}) | ({"Authorization": f"Bearer {token}"} if token else {})
@@ -242,37 +234,69 @@ def test_own_certificate_is_served_and_renewed(hub):
     wait_for(lambda: ssl.get_server_certificate(("localhost", hub.port)) in renewed, "the new certificate")
 
 
-def test_kit_brings_back_a_hub_whose_cas_were_replaced(hub):
-    hub.start()
+def test_hub_starts_without_its_own_certificate_and_uses_it_once_it_is_back(hub):
+    hub.run("cert", "ca")
+    hub.run("cert", "gateway", "web", "--host=localhost")
+    hub.start("--tls-cert=certs/web.crt", "--tls-key=certs/web.key")
     hub.stop()
-    hub.back_up_often()
+    shutil.move(hub.root / "certs", hub.root / "unmounted")
+
+    hub.start()
+    hub.run("file", "list")
+    wait_for(lambda: "no public certificate" in hub.attempt("status").stdout, "the warning")
+    shutil.move(hub.root / "unmounted", hub.root / "certs")
+    own = (hub.root / "certs/web.crt").read_text()
+    wait_for(lambda: ssl.get_server_certificate(("localhost", hub.port)) in own, "the certificate")
+
+
+def test_kit_is_checked_and_stays_valid_when_the_recovery_key_is_replaced(hub):
+    hub.start()
+    hub.add_nodes()
+    hub.run("file", "put", "-", "--id=a.txt", input="hello")
+    (hub.root / "kit.txt").write_text(hub.kit())
+    wait_for(lambda: "kit_unconfirmed" in hub.attempt("status").stdout, "the warning")
+    assert "server's own file" in hub.refusal("backup", "confirm", hub.directory / "ca/kit.key")
+    hub.run("backup", "confirm", "kit.txt")
+    assert "kit_unconfirmed" not in hub.attempt("status").stdout
+
+    # The service starts the hub in this way, and cannot read the kit.
+    hub.stop()
+    hub.run("key", "create", "new.key")
+    for place in hub.directory.glob("*/recovery.key"):
+        shutil.copy(hub.root / "new.key", place)
+    hub.process = hub.spawn("service", "coordinator", "hub", "--serve", f"--dir={hub.directory}")
+    wait_for(lambda: hub.attempt("file", "put", "-", "--id=b.txt", input="b").returncode == 0, "an upload")
+    dry_run = ["hub", f"--dir={hub.directory}", "--recover=kit.txt", "--dry-run", *ALL_NODES]
+    assert "need another recovery key" in hub.refusal(*dry_run)
+    assert "is not the key of the kit" in hub.refusal("hub", "--show-kit", f"--dir={hub.directory}")
+    assert "kit_unconfirmed" in hub.attempt("status").stdout
+
+    hub.stop()
+    hub.start()
+    assert "It is that key again" in hub.process.log()
+    wait_for(lambda: re.search(r"Files +2", hub.attempt(*dry_run).stdout), "a backup for the kit")
+    assert hub.can_read("b.txt", "b")
+
+
+def test_kit_brings_back_a_hub_whose_cas_were_replaced(hub):
     hub.start()
     nodes = hub.add_nodes()
     old_kit = hub.kit()
+    laptop = {"HOME": str(hub.root / "laptop")}
+    invitation = hub.run("user", "add", "ben", "--quota=1GB").strip()
+    hub.run("login", invitation, environment=laptop)
     kit = KIT.search(hub.run("cluster", "replace-ca", f"--dir={hub.directory}"))[0]
     assert kit == hub.kit() != old_kit
     wait_for(
         lambda: hub.attempt("cluster", "retire-ca", f"--dir={hub.directory}").returncode == 0, "the nodes", pause=1
     )
 
-    def backups_received():
-        return [node.log().count("Stored an encrypted backup") for node in nodes]
-
-    # A node keeps two backups, and one for the old kit may still be on its way.
-    earlier = backups_received()
-
-    def have_only_backups_for_the_new_kit():
-        hub.new_token("change")
-        return all(now >= before + 3 for now, before in zip(backups_received(), earlier, strict=True))
-
-    wait_for(have_only_backups_for_the_new_kit, "new backups on all nodes", pause=1)
-
+    assert "CAs were replaced" in hub.refusal("backup", "confirm", input=old_kit)
     token = hub.new_token("ana")
     old_key = hub.s3(token)._request_signer._credentials
     hub.run("file", "put", "-", "--id=ana/a.txt", input="hello")
     link = hub.request("POST", "/api/links", token, json={"id": "ana/a.txt"}).json()
     hub.run("file", "put", "-", "--id=ana/b.txt", input="world")
-    wait_for(lambda: hub.files_in_backup() == 2, "a backup on the nodes")
     hub.process.kill()
 
     shutil.rmtree(hub.replica / "data")
@@ -290,6 +314,11 @@ def test_kit_brings_back_a_hub_whose_cas_were_replaced(hub):
     (hub.root / "kit.txt").write_text(f"My kit:\r\n{kit.lower()}\r\n", encoding="utf-16")
     hub.start("--recover=kit.txt", *ALL_NODES)
     assert "S3 clients fail until" in hub.process.log()
+    assert "The recovery is complete" in hub.process.log()
+    assert "only member" not in hub.process.log()
+    assert "kit_unconfirmed" not in hub.attempt("status").stdout
+    # This laptop has not called since before the CAs were replaced.
+    hub.run("file", "list", environment=laptop)
     wait_for(lambda: hub.can_read("ana/a.txt", "hello"), "the file")
     assert hub.request("GET", "/" + link["path"].lstrip("/")).text == "hello"
     s3 = s3_client(SimpleNamespace(s3=hub.url), (old_key.access_key, old_key.secret_key), hub.certificate)

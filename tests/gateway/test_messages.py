@@ -114,6 +114,7 @@ class Site:
             settings += ["database.type=postgres", f"database.url={Postgres(stack, 'fsync=off').url()}"]
         trust = ["env", "SSL_CERT_FILE=certs/ca.crt"]
         self.network = stack.enter_context(deployed(BINARIES, *settings, is_secure=True, wrapper=trust))
+        self.network.command("backup", "confirm", "recovery.key")
         self.hook = Hook(stack)
         self.mailbox = Mailbox(stack, self.network.root / "certs")
         self.hook_id = self.add(self.hook.url, DELAY)

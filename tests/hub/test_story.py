@@ -266,18 +266,6 @@ class Story:
             request = ["--json", json.dumps({"id": file})]
             self.shared[file] = json.loads(self.browse("/api/links", *request, user=file.split("/")[0]))["path"]
 
-        # `status` shows whole seconds, and only a change causes a new backup. So one follows in a later second.
-        later = int(self.world.clock.now().timestamp()) + 1
-        wait_for(lambda: self.world.clock.now().timestamp(), lambda seconds: seconds >= later)
-        self.query("token create last-change --role viewer")
-        # The regular backup would take up to five minutes.
-        self.query("backup create")
-        wait_for(
-            lambda: self.query("status")["summary"]["surviving_backup_at"],
-            lambda seconds: seconds and seconds >= later,
-            pause=1,
-        )
-
         lost = self.hub
         self.hub = self.world.rent_server("second-server")
         lost.machine.site.line.is_cut = True
@@ -303,6 +291,7 @@ class Story:
     def recover(self):
         output = self.hub.run(f"{self.recovery_command(self.kit)} 2>&1")
         assert not KIT.search(output)
+        assert "The recovery is complete" in output
         assert self.world.acme.certificate_of(self.name)
         assert public_ports(self.hub) == {443}
         self.wait_for_nodes(self.homes)

@@ -54,7 +54,7 @@ spec:
           matchLabelKeys: [pod-template-hash]
       containers:
         - name: coordinator
-          image: zephyrfs/coordinator:0.20.0
+          image: zephyrfs/coordinator:0.21.0
           # DATABASE_URL selects PostgreSQL already. But if it is empty, or config.yaml selects the embedded database,
           # each instance would store its own data and lose it with its pod. This argument prevents that.
           args: [--set, database.type=postgres]

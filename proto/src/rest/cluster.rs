@@ -138,6 +138,18 @@ pub struct DatabaseStatsResponse {
     pub unreferenced_chunks: u64,
 }
 
+/// The ids of the keys in the operator's copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(examples(json!({"recovery_key_id": "b1e06c6f5262a176"})))]
+#[serde(deny_unknown_fields)]
+pub struct ConfirmKitRequest {
+    /// Id of the recovery key.
+    pub recovery_key_id: String,
+    /// Id of the key of the CA, if the copy is the kit of a hub.
+    #[serde(default)]
+    pub ca_id: Option<String>,
+}
+
 /// A completed backup.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BackupResponse {

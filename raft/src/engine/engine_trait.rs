@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use futures::StreamExt;
 use futures::channel::oneshot;
 use openraft::type_config::AsyncRuntime;
+use zephyrfs_core::changed_rows::{ChangeMark, ChangedRows, RowCollector};
 use zephyrfs_core::command::ExpireNodes;
 use zephyrfs_core::copies::Sieve;
 use zephyrfs_core::engine::{
@@ -23,7 +24,7 @@ use zephyrfs_trace::Stage;
 use super::RaftEngine;
 use crate::error::StoreError;
 use crate::machine::{StateStore, WatchError};
-use crate::state::State;
+use crate::state::{KeysAfter, State};
 
 /// Reads of files with more chunks than this take turns, with a pause after each.
 const MAX_CHUNKS_WITHOUT_PAUSE: usize = 1_000;
@@ -41,6 +42,9 @@ const LOCAL: Freshness = Freshness {
 /// Limits of one search for unsettled chunks or files. It takes a few hundredths of a second.
 const PAGES_PER_SEARCH: usize = 100;
 const CHUNKS_PER_SEARCH: usize = 50_000;
+
+/// More changed rows than this are read on a thread of their own.
+const KEYS_WITHOUT_THREAD: usize = 2_000;
 
 /// Number of nodes to check per lock. This takes less than a millisecond.
 const NODES_AT_ONCE: usize = 10_000;
@@ -101,6 +105,13 @@ impl<R: AsyncRuntime> RaftEngine<R> {
 
 fn applied(state: &State) -> AppliedIndex {
     AppliedIndex::new(state.header().applied.map_or(0, |applied| applied.index))
+}
+
+fn rows_of(state: &State, keys: KeysAfter) -> Result<Option<ChangedRows>, StoreError> {
+    let (KeysAfter::Known(keys), Some(through)) = (keys, state.last_change()) else {
+        return Ok(None);
+    };
+    RowCollector::new(keys, through).run(|reads| state.load(reads))
 }
 
 fn events_error(error: WatchError) -> EventsError {
@@ -413,6 +424,25 @@ impl<R: AsyncRuntime> Engine for RaftEngine<R> {
         Err(EngineError::Failed {
             reason: "the rows ended before the dump was complete".to_owned(),
         })
+    }
+
+    async fn last_change(&self) -> Result<Option<ChangeMark>, EngineError> {
+        Ok(self.read(|state| Ok(state.last_change()))?.value)
+    }
+
+    async fn changed_rows(&self, after: ChangeMark) -> Result<Option<ChangedRows>, EngineError> {
+        let few = self.read(|state| match state.keys_after(after, KEYS_WITHOUT_THREAD)? {
+            KeysAfter::Many => Ok(None),
+            keys => rows_of(state, keys).map(Some),
+        })?;
+        if let Some(rows) = few.value {
+            return Ok(rows);
+        }
+        self.search(move |store| {
+            let state = store.read();
+            rows_of(&state, state.keys_after(after, usize::MAX)?)
+        })
+        .await
     }
 
     fn now(&self) -> Timestamp {

@@ -41,11 +41,13 @@ pub(crate) enum Table {
     NodeIndex,
     /// Policies of files, by prefix.
     Policies,
+    /// Keys of the rows that the latest commands have changed.
+    ChangedRows,
 }
 
 impl Table {
     /// All tables in the order in which they are written.
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::Meta,
         Self::Nodes,
         Self::Beats,
@@ -61,6 +63,7 @@ impl Table {
         Self::Tokens,
         Self::NodeIndex,
         Self::Policies,
+        Self::ChangedRows,
     ];
 
     /// Converts a number, as from `table as u8`.
@@ -85,6 +88,7 @@ impl Table {
             Self::Tokens => "tokens",
             Self::NodeIndex => "node_index",
             Self::Policies => "policies",
+            Self::ChangedRows => "changed_rows",
         }
     }
 

@@ -1,7 +1,8 @@
 //! Deciding a command on a state, and writing the result.
 
+use zephyrfs_core::changed_rows::{ChangeMark, RowKey, keys_to_log};
 use zephyrfs_core::event::Change;
-use zephyrfs_core::units::{AppliedIndex, Timestamp};
+use zephyrfs_core::units::AppliedIndex;
 use zephyrfs_core::{Context, Effects, Envelope, Rejection, Response, decide};
 
 use crate::error::StoreError;
@@ -10,7 +11,9 @@ use crate::state::{LoadedSegments, State};
 /// Result of a command that is not written to the state yet.
 pub(crate) struct PendingDecision {
     effects: Result<Effects, Rejection>,
-    at: Timestamp,
+    mark: ChangeMark,
+    /// Keys for the log of changed rows.
+    keys: Vec<RowKey>,
     segments: LoadedSegments,
 }
 
@@ -26,9 +29,18 @@ pub(crate) fn decide_command(
     let (view, segments) = state.load_for_write(&envelope.proposal.reads())?;
     let header = state.header();
     let context = Context::following(header.last_time, index, envelope.proposed_at, header.version());
+    let effects = decide(envelope, &view, &context);
+    let keys = match &effects {
+        Ok(effects) if state.may_log_keys(&effects.mutations) => keys_to_log(&effects.mutations, &view),
+        Ok(_) | Err(_) => Vec::new(),
+    };
     Ok(PendingDecision {
-        effects: decide(envelope, &view, &context),
-        at: context.now,
+        effects,
+        mark: ChangeMark {
+            at: context.now,
+            index,
+        },
+        keys,
         segments,
     })
 }
@@ -41,7 +53,8 @@ pub(crate) fn write_decision(
     state: &mut State,
     PendingDecision {
         effects,
-        at,
+        mark,
+        keys,
         segments,
     }: PendingDecision,
 ) -> Result<(Result<Response, Rejection>, Vec<Change>), StoreError> {
@@ -52,6 +65,7 @@ pub(crate) fn write_decision(
         }
         Err(rejection) => (Err(rejection), Vec::new()),
     };
-    state.header_mut().last_time = at;
+    state.log_keys(mark, &keys)?;
+    state.header_mut().last_time = mark.at;
     Ok(written)
 }

@@ -6,6 +6,7 @@ use zephyrfs_core::encoding::Version;
 use zephyrfs_core::row::ClusterRow;
 use zephyrfs_core::units::Timestamp;
 
+use super::change_log::ChangeLog;
 use super::node_index::NodeIndex;
 use super::{decode, encode};
 use crate::error::StoreError;
@@ -53,6 +54,9 @@ pub(crate) struct Header {
     /// Index of the last snapshot that this replica received. Only at that index can the state be ahead of the log.
     #[serde(default, rename = "installed@9")]
     installed: Option<u64>,
+    /// `None` until nodes were chosen to keep backups.
+    #[serde(default, rename = "change_log@18")]
+    pub(crate) change_log: Option<ChangeLog>,
 }
 
 /// Stored id of a log entry.
@@ -98,7 +102,7 @@ impl Header {
         let found: u32 = decode(Table::Meta, &format)?;
         let program = tables.get(Table::Meta, PROGRAM_KEY)?;
         let program = program.map(|program| String::from_utf8_lossy(&program).into_owned());
-        StoreError::check_format(path, found, FIRST_FORMAT..=format_of(NEWEST_OPENED), program)?;
+        StoreError::check_format(path, found, FIRST_FORMAT..=format_of(Version::NEWEST), program)?;
         let header = tables
             .get(Table::Meta, HEADER_KEY)?
             .ok_or_else(|| StoreError::corrupt(Table::Meta.name(), "the header is missing"))?;
@@ -142,13 +146,6 @@ impl Header {
         Ok(())
     }
 }
-
-/// The simulations of an upgrade reopen their state at the next version, even before a change has introduced it.
-const NEWEST_OPENED: Version = if cfg!(test) {
-    Version(Version::OLDEST_SERVED.0 + 1)
-} else {
-    Version::NEWEST
-};
 
 const fn format_of(version: Version) -> u32 {
     FIRST_FORMAT + version.0 - Version::FIRST.0

@@ -4,6 +4,7 @@
 //! under an ascending handle, with their replicas inline. A file of eight chunks takes ten small rows; nine of them are
 //! short or appended. Nodes and their last heartbeats are also kept in memory.
 
+mod change_log;
 mod chunks;
 mod dump;
 mod files;
@@ -18,6 +19,7 @@ mod store;
 mod tasks;
 mod usages;
 
+pub(crate) use change_log::KeysAfter;
 pub(crate) use chunks::LoadedSegments;
 pub(crate) use header::{Header, LogIdRecord, MembershipRecord};
 pub(crate) use store::State;

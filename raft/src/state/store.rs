@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use zephyrfs_core::changed_rows::{ChangeMark, RowKey};
 use zephyrfs_core::event::{Change, Recorder};
 use zephyrfs_core::row::{ClusterRow, Policies, Row};
 use zephyrfs_core::store::RowStore;
 use zephyrfs_core::{Dumper, EncodedRows, Mutation, ReadSet, View};
 
+use super::change_log::{self, KeysAfter};
 use super::chunks::{ChunkReader, LoadedSegments, SegmentChanges};
 use super::dump;
 use super::files::{self, PendingChunks};
@@ -215,6 +217,32 @@ impl State {
         }
         view.policies = self.policies.selected_by(reads);
         Ok((view, loader.chunks.loaded))
+    }
+
+    /// Returns true if [`Self::log_keys`] may need the keys of a decision with these mutations.
+    pub(crate) fn may_log_keys(&self, mutations: &[Mutation]) -> bool {
+        let has_holders =
+            |mutation: &Mutation| matches!(mutation, Mutation::PutCluster(row) if !row.holders.is_empty());
+        self.header.change_log.is_some() || mutations.iter().any(has_holders)
+    }
+
+    /// Adds the keys of a written decision to the log of changed rows.
+    pub(crate) fn log_keys(&mut self, mark: ChangeMark, keys: &[RowKey]) -> Result<(), StoreError> {
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let log = self.header.change_log.get_or_insert_default();
+        log.add(&mut self.tables, mark, keys)
+    }
+
+    /// Returns the keys in that log after a mark, if they are at most `limit`.
+    pub(crate) fn keys_after(&self, mark: ChangeMark, limit: usize) -> Result<KeysAfter, StoreError> {
+        change_log::keys_after(&self.tables, mark, limit)
+    }
+
+    /// Returns the newest entry of that log.
+    pub(crate) fn last_change(&self) -> Option<ChangeMark> {
+        Some(self.header.change_log?.last)
     }
 
     /// Like [`RowStore::write`], with the segments of the last load.

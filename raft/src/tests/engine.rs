@@ -5,16 +5,18 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tempfile::TempDir;
-use zephyrfs_core::command::{LocationChange, UnregisterNode, UpdateChunkLocations};
+use zephyrfs_core::changed_rows::{ChangeMark, RowKey};
+use zephyrfs_core::command::{LocationChange, UnregisterNode, UpdateChunkLocations, UpdateCluster};
 use zephyrfs_core::copies::Sieve;
 use zephyrfs_core::engine::{Consistency, Engine, EngineError, Freshness};
 use zephyrfs_core::event::Change;
 use zephyrfs_core::id::FileId;
 use zephyrfs_core::placement::{Candidate, Topology};
-use zephyrfs_core::units::ByteSize;
+use zephyrfs_core::row::{DataSettings, Holder};
+use zephyrfs_core::units::{ByteSize, Timestamp};
 use zephyrfs_core::{Command, ReadSet, Rejection, Response};
 
-use super::support::{TIMEOUT, file, node, proposal, release, start, start_with, try_start};
+use super::support::{TIMEOUT, deletion, file, node, proposal, release, start, start_with, try_start};
 use crate::disk::{DatabaseKind, Files, Memory, open_database};
 use crate::kv::{Base, Layer, Table};
 
@@ -90,6 +92,67 @@ async fn acknowledged_writes_survive_a_restart() {
     assert!(view.index >= registered.index);
     assert_eq!(view.value.files[&FileId::from("f1")].chunks.len(), 40);
     assert_eq!(engine.totals().value.chunks, 40);
+    engine.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_of_changed_rows_survives_a_restart_and_forgets_only_its_oldest_entries() {
+    let directory = TempDir::new().unwrap();
+    let disk = || Files::new(directory.path().join("coordinator.db")).unwrap();
+    let engine = start(disk()).await;
+    for proposal in ["n1", "n2", "n3"].map(node).into_iter().chain([file("old", 1)]) {
+        engine.execute(proposal, TIMEOUT).await.unwrap();
+    }
+    assert_eq!(engine.last_change().await.unwrap(), None);
+    let holder = Holder {
+        node: "n1".into(),
+        since: engine.now(),
+        is_awaited: true,
+    };
+    let supervise = UpdateCluster::Supervise {
+        cluster_id: engine.status().cluster_id,
+        settings: DataSettings::default(),
+    };
+    for update in [supervise, UpdateCluster::ChooseHolders(vec![holder])] {
+        engine
+            .execute(proposal(Command::UpdateCluster(update)), TIMEOUT)
+            .await
+            .unwrap();
+    }
+    let first = engine.last_change().await.unwrap().unwrap();
+    for proposal in [file("new", 1), deletion("old")] {
+        engine.execute(proposal, TIMEOUT).await.unwrap();
+    }
+    engine.stop().await.unwrap();
+    release(engine, directory.path()).await;
+
+    let engine = start(disk()).await;
+    engine.view(ReadSet::default(), FRESH).await.unwrap();
+    let changed = engine.changed_rows(first).await.unwrap().unwrap();
+    assert!(
+        changed
+            .rows
+            .iter()
+            .any(|row| RowKey::of(row) == Some(RowKey::File("new".into())))
+    );
+    assert!(changed.deleted.contains(&RowKey::File("old".into())));
+    // After a rollback, the index belongs to another command.
+    let undone = ChangeMark {
+        at: Timestamp::EPOCH,
+        ..first
+    };
+    assert_eq!(engine.changed_rows(undone).await.unwrap(), None);
+
+    let mut recent = first;
+    for number in 0..12 {
+        recent = engine.last_change().await.unwrap().unwrap();
+        engine
+            .execute(file(&format!("large{number}"), 300), TIMEOUT)
+            .await
+            .unwrap();
+    }
+    assert_eq!(engine.changed_rows(first).await.unwrap(), None);
+    assert!(engine.changed_rows(recent).await.unwrap().unwrap().rows.len() > 300);
     engine.stop().await.unwrap();
 }
 

@@ -239,6 +239,31 @@ impl Coordinators {
             .await
     }
 
+    /// Opens a stream of responses at the preferred coordinator. The stream itself has no deadline.
+    ///
+    /// # Errors
+    /// Those of the attempt to open it.
+    pub async fn open_stream<M, R, F>(
+        &self,
+        message: M,
+        send: impl Fn(GrpcClient, Request<M>) -> F,
+    ) -> Result<R, Status>
+    where
+        F: Future<Output = Result<Response<R>, Status>>,
+    {
+        let replica = self.preferred();
+        let opening = timeout(ATTEMPT_TIMEOUT, send(replica.client(), self.request(message)));
+        let opened = opening
+            .await
+            .unwrap_or_else(|_| Err(Status::cancelled("Timeout expired")));
+        if let Err(error) = &opened
+            && is_temporary(error)
+        {
+            replica.leave(error);
+        }
+        opened.map(Response::into_inner)
+    }
+
     fn attempt<'c, M, R, F, S>(
         &self,
         replica: ChosenReplica<'c>,

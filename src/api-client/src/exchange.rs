@@ -9,6 +9,7 @@ use futures::future::select_ok;
 use reqwest::StatusCode;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
+use zephyrfs_proto::following::UNCONFIRMED_HEADER;
 
 use crate::attempt::{Failure, FailureKind, begin, finish};
 use crate::cause::Cause;
@@ -21,6 +22,9 @@ use crate::request::{Request, RetrySafety};
 use crate::response::ApiResponse;
 use crate::stale::Staleness;
 use crate::transport::Http;
+
+const UNCONFIRMED: &str = "warning: no storage node answers, so this change exists only on the server. If that is lost before \
+    a node is back, repeat the change after the recovery";
 
 /// Delay before the caller is told why there is no response yet.
 const NOTICE_AFTER: Duration = Duration::from_secs(1);
@@ -42,6 +46,8 @@ pub(crate) struct Exchange<'r> {
     failures: Vec<(usize, Failure)>,
     /// At least one attempt of a write may have been applied.
     may_have_taken_effect: bool,
+    /// The last response says that no storage node has the change.
+    is_unconfirmed: bool,
     /// The best of the stale responses so far.
     fallback: Option<Fallback>,
 }
@@ -68,11 +74,13 @@ impl<'r> Exchange<'r> {
             failing_since: Instant::now(),
             failures: Vec::new(),
             may_have_taken_effect: false,
+            is_unconfirmed: false,
             fallback: None,
         })
     }
 
-    /// Calls `notify` once with the reason if the request takes long, or if a stale response was ignored.
+    /// Calls `notify` once with the reason if the request takes long, or if a stale response was ignored. Also calls it
+    /// if the change exists only on the server.
     pub(crate) async fn run(mut self, mut notify: impl FnMut(&str)) -> Answer {
         let mut is_notified = false;
         loop {
@@ -82,6 +90,9 @@ impl<'r> Exchange<'r> {
                         "ignored the response of {}: {}",
                         ignored.response.url, ignored.staleness.reason
                     ));
+                }
+                if self.is_unconfirmed {
+                    notify(UNCONFIRMED);
                 }
                 return answer;
             }
@@ -219,7 +230,9 @@ impl<'r> Exchange<'r> {
             }
         };
         self.may_have_taken_effect |= is_sent_twice && request.retry_safety != RetrySafety::ReadOnly;
-        finish(begun?, limit).await
+        let response = begun?;
+        self.is_unconfirmed = response.headers().contains_key(UNCONFIRMED_HEADER);
+        finish(response, limit).await
     }
 
     /// Returns an answer that ends the exchange. A stale one is only kept, in case that no other is better.

@@ -23,6 +23,8 @@ pub const TICKET_TREES: &str = "ticket-trees";
 pub const VOUCHER_KEY: &str = "voucher-key";
 /// The node learns the replicas and the CAs, and keeps backups.
 pub const FOLLOWS: &str = "follows-cluster";
+/// The node also appends each change of the cluster to its backup.
+pub const FOLLOWS_CHANGES: &str = "follows-changes";
 /// Set by the coordinator for a node that has joined with an invitation.
 pub const JOINED: &str = "joined-by-invitation";
 /// The release of the node's program, such as `0.20.0`. Earlier ones do not name theirs.

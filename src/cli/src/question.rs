@@ -1,6 +1,10 @@
 //! Questions to the user. A command that asks one also has an option that gives the answer, because a script cannot be asked.
 
+use std::fs::File;
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::path::Path;
+
+use zephyrfs_runtime::text;
 
 const MAX_ANSWER: u64 = 1 << 20;
 
@@ -28,4 +32,17 @@ pub fn ask(prompt: &str) -> io::Result<String> {
         io::stdin().take(MAX_ANSWER).read_to_string(&mut answer)?;
     }
     Ok(answer)
+}
+
+/// Reads a secret from a file, or asks for it if the path is `-`. Returns its origin for messages, and the text.
+pub fn read_secret(path: &Path, prompt: &str) -> (String, io::Result<String>) {
+    if path.as_os_str() == "-" {
+        return ("your input".to_owned(), ask(prompt));
+    }
+    let read = || {
+        let mut bytes = Vec::new();
+        File::open(path)?.take(MAX_ANSWER).read_to_end(&mut bytes)?;
+        text::decode(&bytes).map(String::from).map_err(io::Error::other)
+    };
+    (path.display().to_string(), read())
 }

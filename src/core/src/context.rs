@@ -146,6 +146,11 @@ impl Context {
         self.version >= Version(17)
     }
 
+    /// Returns true if the engines log the keys of changed rows, and a cluster remembers the one that it has replaced.
+    pub fn logs_changed_rows(&self) -> bool {
+        self.version >= Version::CHANGED_ROWS
+    }
+
     /// Returns true if a file with this hash meets the condition of a request. An empty `expected` means that the file must
     /// not exist. Before version 6, it also matched a file without a hash.
     pub(crate) fn is_expected_hash(&self, hash: &ContentHash, expected: &ContentHash) -> bool {

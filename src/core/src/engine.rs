@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::changed_rows::{ChangeMark, ChangedRows};
 use crate::copies::Sieve;
 use crate::dump::EncodedRows;
 use crate::encoding::Version;
@@ -158,6 +159,11 @@ pub struct EngineStatus {
 }
 
 impl EngineStatus {
+    /// Returns true if an acknowledged write is on the disk of one machine only.
+    pub fn has_single_voter(&self) -> bool {
+        self.engine != "postgres" && self.members.iter().filter(|member| member.voter).count() == 1
+    }
+
     /// Returns true if the replicas have different rows and no majority agrees. Nothing may be deleted then.
     pub fn is_disputed(&self) -> bool {
         self.comparison
@@ -654,6 +660,19 @@ pub trait Engine: Send + Sync + 'static {
         &self,
         visit: &mut (dyn FnMut(EncodedRows) -> bool + Send),
     ) -> Result<AppliedIndex, EngineError>;
+
+    /// Returns the newest entry in this replica's log of [changed rows](crate::changed_rows); `None` if it has none.
+    ///
+    /// # Errors
+    /// Same as [`Engine::view`].
+    async fn last_change(&self) -> Result<Option<ChangeMark>, EngineError>;
+
+    /// Returns the rows that have changed after an entry of that log, from one state. `None` if the log no longer has the
+    /// entry or never had it, or if the rows are too many.
+    ///
+    /// # Errors
+    /// Same as [`Engine::view`].
+    async fn changed_rows(&self, after: ChangeMark) -> Result<Option<ChangedRows>, EngineError>;
 
     /// Returns the engine's clock: the timestamp that a command would get now.
     fn now(&self) -> Timestamp;

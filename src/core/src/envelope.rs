@@ -30,7 +30,7 @@ pub struct Idempotency {
     pub keep_for: Millis,
     /// Text to remember with the response.
     #[cfg(test)]
-    #[serde(default, rename = "note@18")]
+    #[serde(default, rename = "note@19")]
     pub note: Option<String>,
 }
 

@@ -9,6 +9,7 @@
 //!
 //! Internal: any release may change this crate.
 
+pub mod changed_rows;
 pub mod command;
 pub mod copies;
 pub mod directory;

@@ -14,16 +14,16 @@ pub(crate) const NEVER: Timestamp = Timestamp::from_millis(u64::MAX);
 
 /// Stored forms of a remembered request. Earlier versions had no requests that are remembered forever.
 #[derive(Serialize, Deserialize)]
-#[serde(rename = "RequestForms@18")]
+#[serde(rename = "RequestForms@19")]
 pub(crate) enum RequestForms {
     Expiring {
         fingerprint: Fingerprint,
         response: Response,
         expires_at: Timestamp,
-        #[serde(default, rename = "note@18")]
+        #[serde(default, rename = "note@19")]
         note: Option<String>,
     },
-    #[serde(rename = "Permanent@18")]
+    #[serde(rename = "Permanent@19")]
     Permanent(Option<String>, Response, Fingerprint),
 }
 

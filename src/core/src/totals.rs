@@ -62,6 +62,11 @@ impl Totals {
         self.nodes.iter().sum()
     }
 
+    /// Returns true if there are neither nodes nor files.
+    pub fn is_unused(&self) -> bool {
+        self.files == 0 && self.nodes() == 0
+    }
+
     /// Records that a node was written; `old` is the previous row, if any.
     pub fn node_changed(&mut self, old: Option<&NodeRow>, new: &NodeRow) {
         if let Some(old) = old {

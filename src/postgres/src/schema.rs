@@ -27,6 +27,7 @@ const ADDITIONS: &[&str] = &[
     include_str!("../migrations/additions/0007_policies.sql"),
     include_str!("../migrations/additions/0008_policy_usage.sql"),
     include_str!("../migrations/additions/0009_policy_history.sql"),
+    include_str!("../migrations/additions/0010_forgotten_change.sql"),
 ];
 
 /// Newest data version that this program supports. The tables have the data version of the cluster, so that instances

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::fmt::Debug;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::Path;
 
@@ -65,6 +66,7 @@ pub trait OpenFile: Debug + Send {
     fn size(&self) -> io::Result<u64>;
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     fn write_all_at(&self, content: &[u8], offset: u64) -> io::Result<()>;
+    fn set_len(&self, length: u64) -> io::Result<()>;
     fn sync(&self) -> io::Result<()>;
     /// Makes the next reads come from the disk instead of the page cache.
     fn forget_cached(&self) -> io::Result<()> {
@@ -77,6 +79,31 @@ pub trait OpenFile: Debug + Send {
     /// Returns a handle to sync the whole file system; `None` if that is unsafe or slow now.
     fn sync_all_handle(&self) -> Option<Box<dyn SyncAll>> {
         None
+    }
+}
+
+/// Reads a part of a file in order.
+#[derive(Debug)]
+pub struct Section {
+    file: Box<dyn OpenFile>,
+    unread: Range<u64>,
+}
+
+impl Section {
+    /// Begins at the start of the range. The file must not be shorter than its end.
+    pub const fn new(file: Box<dyn OpenFile>, unread: Range<u64>) -> Self {
+        Self { file, unread }
+    }
+}
+
+impl io::Read for Section {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let left = self.unread.end.saturating_sub(self.unread.start);
+        let length = left.min(buffer.len() as u64) as usize;
+        self.file
+            .read_exact_at(&mut buffer[..length], self.unread.start)?;
+        self.unread.start += length as u64;
+        Ok(length)
     }
 }
 
@@ -141,6 +168,10 @@ impl OpenFile for File {
         direct::transfer(self, direct::is_suitable(content, offset), || {
             FileExt::write_all_at(self, content, offset)
         })
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        Self::set_len(self, length)
     }
 
     fn sync(&self) -> io::Result<()> {

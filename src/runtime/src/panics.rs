@@ -88,6 +88,19 @@ fn spawn_blocking(work: BlockingWork) -> JoinHandle<Result<Box<dyn Any + Send>, 
     tokio::task::spawn_blocking(|| catch(work))
 }
 
+/// Like [`blocking_async`], but it also works in a simulation.
+///
+/// # Errors
+/// If it panics.
+pub async fn blocking_future<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Panicked> {
+    if BLOCKS_IN_PLACE.get() {
+        return Ok(work.await);
+    }
+    blocking_async(async move || work.await).await
+}
+
 /// Runs a future that also blocks, on the runtime's thread pool. It continues if the caller stops waiting, and is dropped
 /// when the runtime shuts down.
 ///

@@ -36,10 +36,12 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::Uri;
-use futures::future::BoxFuture;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, OptionFuture};
 use tokio::sync::watch;
 use zephyrfs_agent::{Links, SharedLinks};
 use zephyrfs_api_client::Transport;
+use zephyrfs_proto::capability;
 use zephyrfs_proto::coordinator::connectivity::Check;
 use zephyrfs_runtime::Random;
 
@@ -128,6 +130,7 @@ pub fn embed(
     random: Random,
 ) -> Result<Embedded, Error> {
     let links = SharedLinks::new(Links::over(coordinators, transport).map_err(StartError::Links)?);
+    let keeps_backups = settings.capabilities.contains_key(capability::FOLLOWS_CHANGES);
     let NodeParts {
         node,
         app,
@@ -136,9 +139,12 @@ pub fn embed(
         profile,
         ..
     } = assemble(settings, &files, links, random, Access::Everybody, false)?;
+    let backups =
+        OptionFuture::from(keeps_backups.then(|| Box::pin(follow::keep_only_backups(Arc::clone(&node)))));
+    let working = beside(async { working.await.into() }, backups.map(drop));
     Ok(Embedded {
         routes: app,
-        work: Box::pin(beside(async { working.await.into() }, confirming)),
+        work: Box::pin(beside(working, confirming)),
         checks: AddressChecks(profile),
         traffic: TrafficGauge(Arc::clone(node.traffic())),
     })

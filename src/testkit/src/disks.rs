@@ -204,7 +204,32 @@ impl Disk {
             .collect()
     }
 
-    /// Writes or deletes such a file durably, whatever faults the disk has.
+    /// Returns the part of each file in the folder `backups` that would survive a power cut.
+    pub fn synced_backups(&self) -> Vec<Arc<Vec<u8>>> {
+        let inodes = &self.state().inodes;
+        let folder = inodes[0].synced_names.get(OsStr::new("backups"));
+        let files = folder
+            .into_iter()
+            .flat_map(|folder| inodes[*folder].synced_names.values());
+        files
+            .map(|file| Arc::clone(&inodes[*file].synced_content))
+            .collect()
+    }
+
+    /// Changes each file in the folder `backups` durably, whatever faults the disk has.
+    pub fn change_backups(&self, mut change: impl FnMut(&mut Vec<u8>)) {
+        let inodes = &mut self.state().inodes;
+        let folder = inodes[0].names.get(OsStr::new("backups"));
+        let files = folder
+            .into_iter()
+            .flat_map(|folder| inodes[*folder].names.values());
+        for file in Vec::from_iter(files.copied()) {
+            change(Arc::make_mut(&mut inodes[file].content));
+            inodes[file].sync();
+        }
+    }
+
+    /// Writes or deletes a chunk durably, whatever faults the disk has.
     pub fn set_chunk(&self, id: &str, content: Option<Vec<u8>>) {
         let (inodes, mut parent, mut file) = (&mut self.state().inodes, 0, 0);
         for name in ["chunks", &id[..2], id] {
@@ -234,7 +259,10 @@ impl Disk {
         for inode in &mut disk.inodes {
             if inode.content != inode.synced_content {
                 let length = random.random_range(0..=inode.content.len());
-                Arc::make_mut(&mut inode.content).truncate(length);
+                // An append does not endanger what was synced before it.
+                let is_append = inode.content.starts_with(&inode.synced_content);
+                let safe = if is_append { inode.synced_content.len() } else { 0 };
+                Arc::make_mut(&mut inode.content).truncate(length.max(safe));
             }
             inode.synced_content.clone_from(&inode.content);
             inode
@@ -414,6 +442,12 @@ impl OpenFile for Handle {
         let mut file = io::Cursor::new(Arc::make_mut(&mut disk.inodes[self.inode].content));
         file.set_position(offset);
         io::Write::write_all(&mut file, content)
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        let mut disk = self.disk.change(length > self.size()?)?;
+        Arc::make_mut(&mut disk.inodes[self.inode].content).resize(length as usize, 0);
+        Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -81,6 +81,7 @@ fn permitted(operation: &str) -> &'static [&'static str] {
         | "LearnCluster"
         | "ReportKnowledge"
         | "FetchBackup"
+        | "FollowChanges"
         | "ReturnBackup"
         | "DecommissionNode"
         | "CancelDrain"
@@ -198,6 +199,8 @@ async fn every_rpc_is_open_only_for_its_roles() {
                 Err(status) => status.code(),
             };
             let expected = match identity {
+                // A replaced cluster does not know the nodes of its successor. Only the recovery key can make what they show.
+                _ if *method == "ShowBackups" => None,
                 None => Some(Code::Unauthenticated),
                 Some(name) if !permitted(method).contains(&name) => Some(Code::PermissionDenied),
                 Some(_) => None,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::tests::runtime::SimRuntime;
 use openraft::type_config::AsyncRuntime;
-use zephyrfs_core::command::RecordConnectivity;
+use zephyrfs_core::command::{RecordConnectivity, UpdateCluster};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::id::RequestId;
 use zephyrfs_core::row::Fingerprint;
@@ -22,9 +22,6 @@ const LONG: Duration = Duration::from_secs(40);
 
 /// Delay before the version rises.
 const UPGRADE_AFTER: Duration = Duration::from_secs(15);
-
-/// The version after that of the previous release. Until a change introduces it, it has no commands of its own.
-const NEXT: Version = Version(Version::OLDEST_SERVED.0 + 1);
 
 const CLIENTS: u64 = 3;
 
@@ -70,9 +67,10 @@ async fn propose(sim: &mut Simulation, client: &mut Client, number: u128, comman
 }
 
 /// Commands of the newest versions, with the versions that they need.
-fn new_commands() -> [(Version, Proposal); 1] {
+fn new_commands() -> [(Version, Proposal); 2] {
     let connectivity = Command::RecordConnectivity(RecordConnectivity { reports: Vec::new() });
-    [(Version(17), connectivity)].map(|(version, command)| {
+    let holders = Command::UpdateCluster(UpdateCluster::ChooseHolders(Vec::new()));
+    [(Version(17), connectivity), (Version(18), holders)].map(|(version, command)| {
         let key = Idempotency::new(
             format!("new in {version}"),
             Fingerprint::from_bytes([1; 32]),
@@ -135,11 +133,11 @@ fn rolling_upgrade_under_load_raises_the_version_and_loses_no_write() {
                     "{outcome:?}"
                 );
             }
-            sim.set_newest_version(&name, NEXT);
+            sim.set_newest_version(&name, Version::NEWEST);
             sim.start(&name).await;
             sim.wait_ready(LONG).await;
         }
-        wait_for_version(&sim, NEXT).await;
+        wait_for_version(&sim, Version::NEWEST).await;
         for (_, command) in new_commands() {
             number += 1;
             let outcome = propose(&mut sim, &mut client, number, command).await;
@@ -166,7 +164,7 @@ fn old_program_on_one_replica_holds_the_version_back_and_cannot_join_later() {
         let mut sim = start(seed, Version::OLDEST_SERVED).await;
         for name in ["a", "b"] {
             sim.stop(name).await;
-            sim.set_newest_version(name, NEXT);
+            sim.set_newest_version(name, Version::NEWEST);
             sim.start(name).await;
             sim.wait_ready(LONG).await;
         }
@@ -181,9 +179,9 @@ fn old_program_on_one_replica_holds_the_version_back_and_cannot_join_later() {
         sim.advance(UPGRADE_AFTER * 4).await;
         assert_eq!(sim.status("a").version.current, Version::OLDEST_SERVED);
 
-        sim.set_newest_version("c", NEXT);
+        sim.set_newest_version("c", Version::NEWEST);
         sim.start("c").await;
-        wait_for_version(&sim, NEXT).await;
+        wait_for_version(&sim, Version::NEWEST).await;
 
         sim.crash("c", Crash::PowerCut);
         sim.wipe("c");

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use zephyrfs_operations as op;
 use zephyrfs_proto::rest::{
-    BackupResponse, ClusterStatus, ResizeRequest, Success, TransferLeaderRequest, WholeNumber,
+    BackupResponse, ClusterStatus, ConfirmKitRequest, ResizeRequest, Success, TransferLeaderRequest,
+    WholeNumber,
 };
 
 use super::{Api, ApiCall, explain_unknown_route};
@@ -73,6 +74,11 @@ impl Api {
     /// Makes the responding replica write a backup. This needs a long timeout.
     pub fn create_backup(&self) -> ApiCall<'static, BackupResponse> {
         self.call(op::BackupDatabase, []).retry_for(RETRY_TIME)
+    }
+
+    /// Records that the operator has a copy of the keys with these ids.
+    pub fn confirm_kit(&self, ids: &ConfirmKitRequest) -> ApiCall<'static, Success> {
+        self.call_with(op::ConfirmKit, [], ids)
     }
 
     /// Opens a stream of changes, as [`Client::open`](crate::Client::open) does.

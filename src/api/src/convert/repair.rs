@@ -24,7 +24,7 @@ impl Convert<DataSummary> for wire::DataSummary {
         let by_health = summary.files_by_health.iter();
         Self {
             files: summary.files,
-            surviving_backup_at: answers.backup.created_at().map(Timestamp::as_unix_seconds),
+            surviving_backup_at: answers.backup.complete_until().map(Timestamp::as_unix_seconds),
             backup: Some(Convert::convert(answers.backup)),
             can_read: Some(Convert::convert(answers.read)),
             can_store: Some(Convert::convert(answers.store)),

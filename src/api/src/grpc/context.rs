@@ -7,7 +7,9 @@ use std::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 use zephyrfs_core::command::ReportOrder;
-use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA, SEEN_IP_METADATA};
+use zephyrfs_proto::following::{
+    BACKUP_DUE_METADATA, DIRECTORY_METADATA, FOLLOW_CHANGES_METADATA, SEEN_IP_METADATA,
+};
 use zephyrfs_service::{InvalidField, News, NodeProcess, RequestContext, Scope, ServiceError};
 
 use super::middleware::{ClientDeadline, Deadline};
@@ -115,6 +117,7 @@ pub(super) fn with_news<M>(
     if let Some(News {
         version,
         is_backup_due,
+        must_follow,
     }) = news
         && let Ok(version) = version.try_into()
     {
@@ -124,6 +127,9 @@ pub(super) fn with_news<M>(
         }
         if is_backup_due {
             response.metadata_mut().insert(BACKUP_DUE_METADATA, 1.into());
+        }
+        if must_follow {
+            response.metadata_mut().insert(FOLLOW_CHANGES_METADATA, 1.into());
         }
     }
     response

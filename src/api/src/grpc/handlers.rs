@@ -4,8 +4,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
-use futures::stream::unfold;
+use futures::stream::{BoxStream, unfold};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 use zephyrfs_core::engine::At;
@@ -770,6 +770,29 @@ impl CoordinatorService for Handlers {
         let (_, message) = accept(request)?;
         let content = self.service.node_backups.fetch(message).await.map_err(status)?;
         Ok(Response::new(wire::FetchBackupResponse { content }))
+    }
+
+    type FollowChangesStream = BoxStream<'static, Result<wire::ChangesPart, Status>>;
+
+    async fn follow_changes(
+        &self,
+        request: Request<wire::FollowChangesRequest>,
+    ) -> RpcResult<Self::FollowChangesStream> {
+        let (_, scope, message) = accept_stream(request);
+        let parts = self.service.node_backups.follow(message, &scope);
+        Ok(stream_with_index(
+            parts.map_err(status)?.map_err(status).boxed(),
+            None,
+        ))
+    }
+
+    async fn show_backups(
+        &self,
+        request: Request<wire::ShowBackupsRequest>,
+    ) -> RpcResult<wire::ShowBackupsResponse> {
+        let (_, wire::ShowBackupsRequest { backups }) = accept(request)?;
+        self.service.node_backups.see_labels_of_stranger(&backups);
+        Ok(Response::new(wire::ShowBackupsResponse {}))
     }
 
     async fn return_backup(

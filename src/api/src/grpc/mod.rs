@@ -21,5 +21,5 @@ mod status;
 mod stream_age;
 
 pub use dispatcher::Dispatcher;
-pub use recovery::serve_recovery;
+pub use recovery::{answer_in_recovery, serve_recovery};
 pub use server::{Options, ServeError, in_process, serve};

@@ -38,7 +38,7 @@ pub async fn serve_recovery(
     tls: Acceptor,
     collector: Arc<Collector>,
 ) -> Result<(), ServeError> {
-    let service = service_fn(move |request| answer(Arc::clone(&collector), request));
+    let service = service_fn(move |request| answer_in_recovery(Arc::clone(&collector), request));
     let connections = incoming("recovery", listener.into(), tls, MAX_CONNECTIONS, TIMEOUT);
     let server = Server::builder()
         .max_concurrent_streams(MAX_STREAMS)
@@ -46,7 +46,11 @@ pub async fn serve_recovery(
     Ok(server.serve_with_incoming(service, connections).await?)
 }
 
-async fn answer(
+/// Answers a call as the server of a recovery does.
+///
+/// # Errors
+/// None.
+pub async fn answer_in_recovery(
     collector: Arc<Collector>,
     request: http::Request<Body>,
 ) -> Result<http::Response<Body>, Infallible> {

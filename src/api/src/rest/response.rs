@@ -7,6 +7,7 @@ use axum::middleware::Next;
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use serde::Serialize;
 use zephyrfs_core::units::AppliedIndex;
+use zephyrfs_proto::following::UNCONFIRMED_HEADER;
 use zephyrfs_service::{At, ServiceError};
 
 use super::api_error::ApiError;
@@ -93,13 +94,18 @@ impl<B: Serialize> IntoResponse for JsonResponse<B> {
 pub(super) const LEADER: HeaderName = HeaderName::from_static("x-leader");
 
 /// Middleware that adds the leader's address to every response. The address is looked up after the request, which may
-/// have waited for a new leader.
-pub(super) async fn add_leader_header(
+/// have waited for a new leader. The response to a write also says if a change exists only on this server.
+pub(super) async fn add_state_headers(
     State(state): State<RestState>,
     request: Request,
     next: Next,
 ) -> Response {
-    add_leader(next.run(request).await, LEADER, &state.service)
+    let is_write = !request.method().is_safe();
+    let mut response = next.run(request).await;
+    if is_write && response.status().is_success() && state.service.node_backups.has_unconfirmed_change() {
+        response.headers_mut().insert(UNCONFIRMED_HEADER, 1.into());
+    }
+    add_leader(response, LEADER, &state.service)
 }
 
 /// Header with the index at which a write took effect or a read was answered.

@@ -22,7 +22,7 @@ use super::memory::count_memory;
 use super::openapi::Description;
 use super::page;
 use super::request::{declared_routes, receive, set_deadline};
-use super::response::add_leader_header;
+use super::response::add_state_headers;
 use super::slow::follow_request;
 use super::state::RestState;
 use crate::auth::Gate;
@@ -99,7 +99,7 @@ impl Rest {
             .fallback(unknown_route)
             .layer(from_fn_with_state(state.clone(), set_deadline))
             .layer(from_fn(reject_long_targets))
-            .layer(from_fn_with_state(state, add_leader_header))
+            .layer(from_fn_with_state(state, add_state_headers))
             .layer(from_fn_with_state(
                 Pages::new(&cors_origins, gate.is_enforced(), allowed_hosts.clone()),
                 refuse_foreign_pages,

@@ -38,7 +38,7 @@ pub(super) fn replace(folder: &ClusterFolder, output: &mut Output<'_>) -> Result
     if let (Some(hub), Some(kit)) = (layout.hub(), folder.kit()?) {
         folder.sign_operator_in(hub, None, output)?;
         return output.text(&format!(
-            "{}The old kit no longer works.\n{}Then: coordinator cluster retire-ca --dir {}\n",
+            "{}The old kit stops working with the next step.\n{}Then: coordinator cluster retire-ca --dir {}\n",
             kit.notice(),
             copy_steps(folder, &layout),
             folder.dir.display()

@@ -149,6 +149,10 @@ impl ClusterFolder {
         let copy = Self {
             dir: std::path::absolute(directory).map_err(local)?,
         };
+        if let Some(kit) = self.kit()? {
+            // After a disaster, the operator of a hub has nothing else.
+            return copy.derive_keys(&kit).map(|()| copy);
+        }
         for file in SHARED.into_iter().chain(["ca.key"]) {
             let name = format!("ca/{file}");
             copy.write(&name, &self.read(&name)?)?;

@@ -5,7 +5,8 @@ use std::str::FromStr;
 
 use data_encoding::BASE32_NOPAD_VISUAL as BASE32;
 use zephyrfs_cipher::{EncryptionKey, random_bytes};
-use zephyrfs_tls::{Authority, Issued, TlsError};
+use zephyrfs_tls::succession::key_id;
+use zephyrfs_tls::{Authority, Issued, TlsError, from_pem};
 
 use crate::exit::CliError;
 
@@ -33,7 +34,7 @@ pub enum InvalidKit {
     Missing,
     /// The checksum is wrong.
     #[error(
-        "the recovery kit is incomplete or mistyped; it has eight groups of seven characters after {PREFIX}"
+        "the recovery kit is incomplete or mistyped; compare each of its eight groups of seven characters after {PREFIX}"
     )]
     Mistyped,
 }
@@ -78,12 +79,24 @@ impl Kit {
     pub fn notice(&self) -> String {
         format!(
             "This is your recovery kit. Print it, or save it in a password manager, but not on this server:\n\n    {}\n\n\
-             If this server is lost, all files are lost too unless you have the kit. Anyone who has it can read them.\n",
+             If this server is lost, all files are lost too unless you have the kit. Anyone who has it can read them.\n\
+             Then check your copy with `coordinator backup confirm`.\n",
             self.reveal()
         )
     }
 
-    pub(super) fn recovery_key(&self) -> EncryptionKey {
+    /// Returns the id of the main CA's key.
+    ///
+    /// # Errors
+    /// `Local` if the CA cannot be derived.
+    pub fn ca_id(&self) -> Result<String, CliError> {
+        let ca = self
+            .main_ca()
+            .map_err(|error| CliError::Local(error.to_string()))?;
+        Ok(key_id(&from_pem(&ca.certificate).concat()))
+    }
+
+    pub(crate) fn recovery_key(&self) -> EncryptionKey {
         EncryptionKey::from_secret(&blake3::derive_key("zephyrfs kit: recovery key", &self.for_data))
     }
 
@@ -169,7 +182,7 @@ mod tests {
             kit.reveal(),
             kit.recovery_key().id().to_owned(),
             kit.gateway_key().id().to_owned(),
-            ca_id(&kit.main_ca().unwrap().certificate),
+            kit.ca_id().unwrap(),
             ca_id(&kit.node_ca().unwrap().certificate),
         ];
         assert_eq!(

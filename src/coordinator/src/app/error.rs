@@ -85,6 +85,19 @@ pub(crate) enum AppError {
          --previous-server {0}` (see docs/operations/install.md#replace-the-previous-server), or move it away to start empty"
     )]
     NotImported(String),
+    /// The server would run without the data that its cluster had.
+    #[error(
+        "this cluster has no data here, but {proof}, so it does not start empty. If a disk or DATABASE_URL is missing, provide it. \
+         If the data is lost, move any new data away, and bring it back with `coordinator backup recover`, or `coordinator hub --recover` \
+         for a hub. To start empty all the same, {remedy}"
+    )]
+    StartsEmpty { proof: String, remedy: &'static str },
+    /// A recovery has put another cluster in the place of this one.
+    #[error(
+        "this server was replaced: its storage nodes have served a newer one, which was recovered from their backups. \
+         So its data is outdated, and it does not serve. Use the newer server; if that is lost too, move the data here away, and recover again"
+    )]
+    Replaced,
     /// The metrics cannot be created, which is a bug.
     #[error(transparent)]
     Metrics(#[from] MetricsError),

@@ -17,6 +17,7 @@ mod previous_server;
 mod server;
 mod settings;
 mod start_report;
+mod succession;
 mod task_groups;
 mod tls;
 

@@ -20,6 +20,7 @@ use super::hub::{Hub, HubOptions};
 use super::listeners::{BoundPorts, Listeners};
 use super::opened::OpenedEngine;
 use super::parts::Parts;
+use super::succession::Succession;
 use super::tls::Tls;
 use super::{descriptors, exposure, previous_server, settings};
 use crate::config::Config;
@@ -45,6 +46,8 @@ pub(super) async fn run(
     let tls = Tls::load(config)?;
     config.backup_location().check_settings()?;
     previous_server::refuse_new_state(config)?;
+    let succession = Succession::of(config);
+    succession.refuse_new_state(config)?;
     let (hub, listeners) = match hub.map(Hub::open).transpose()? {
         Some((hub, listeners)) => (Some(hub), listeners),
         None => (None, Listeners::bind(config, is_for_this_machine)?),
@@ -64,6 +67,7 @@ pub(super) async fn run(
     let upgrade_gate = UpgradeGate::closed();
     let opened = OpenedEngine::open(config, ports, &metrics, &tls, upgrade_gate.clone()).await?;
     let engine = opened.engine();
+    succession.refuse_replaced(&*engine)?;
     signals.take_over();
     parts.serve_peers(listeners.peers, &opened);
     parts.watch_engine(&opened)?;
@@ -92,6 +96,8 @@ pub(super) async fn run(
     }
     let serving = async {
         opened.wait_until_ready().await?;
+        succession.refuse_replaced(&*engine)?;
+        succession.refuse_empty(&*engine)?;
         hold_upgrade_for_old_nodes(&parts, &service, upgrade_gate.clone());
         let backups = Arc::clone(&service.backups);
         jobs.start(UpgradeBackup::new(
@@ -106,6 +112,7 @@ pub(super) async fn run(
         }
         parts.lifecycle.enter(Phase::Serving);
         log_ready(ports);
+        succession.record_data(&*engine).await;
         std::future::pending::<Result<Infallible, AppError>>().await
     };
     let ended = tokio::select! {
@@ -115,6 +122,7 @@ pub(super) async fn run(
         }
         reason = engine_failure(&*engine, &metrics) => Err(AppError::EngineFailed(reason)),
         error = grpc_failure(grpc) => Err(error),
+        error = succession.objection_of_nodes(&service.node_backups, &*engine) => Err(error),
         Err(error) = serving => Err(error),
     };
 
@@ -126,6 +134,7 @@ pub(super) async fn run(
         let _another = tokio::time::timeout(config.health.shutdown_delay, signals.next()).await;
     }
     signals.give_back();
+    service.node_backups.stop().await;
     service.watch.end_watches();
     parts.tasks.stop_all_but_peers(&jobs).await;
     if let Some(spans) = spans {

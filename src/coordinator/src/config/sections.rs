@@ -289,7 +289,7 @@ section! {
         group_readable: bool = default("false", Kind::Boolean).env("BACKUP_GROUP_READABLE"),
         /// file from `coordinator key create`, the same on all replicas; with it, three storage nodes keep encrypted backups
         recovery_key_file: Option<PathBuf> = optional(Kind::Path).env("BACKUP_RECOVERY_KEY_FILE"),
-        /// interval of backups on storage nodes while files change; above 512 KiB, it grows with the size of the backup, up to a day
+        /// interval of whole backups for nodes of 0.20, which do not follow each change; above 512 KiB, it grows with the size, up to a day
         node_interval: Duration = default("5m", duration(ms(1_000), MONTH)),
         /// another tool copies the backups or the PostgreSQL database to another machine; this ends the warning `no_surviving_backup`
         copied_elsewhere: bool = default("false", Kind::Boolean).env("BACKUP_COPIED_ELSEWHERE"),

@@ -6,10 +6,9 @@ use std::path::PathBuf;
 use clap::Args;
 use zephyrfs_cli::cluster::{Host, Kit};
 use zephyrfs_cli::exit::CliError;
-use zephyrfs_cli::question::{ask, confirm};
+use zephyrfs_cli::question::{confirm, read_secret};
 use zephyrfs_client::Url;
 use zephyrfs_hub::{AcmeServer, CertificateSource, LETS_ENCRYPT};
-use zephyrfs_runtime::text;
 use zephyrfs_tls::dns::HOME_DOMAINS;
 use zephyrfs_tls::{read_certificates, to_pem};
 
@@ -68,6 +67,9 @@ pub(crate) struct HubCommand {
     /// Bring a lost hub back from the backups on its nodes, with the recovery kit in this file; `-` asks for the kit
     #[arg(long, value_name = "FILE", help_heading = RECOVERY)]
     pub(super) recover: Option<PathBuf>,
+    /// With --recover: change nothing, but fetch and verify the backup that the kit would recover. Also works while the hub runs
+    #[arg(long, requires = "recover", conflicts_with = "join", help_heading = RECOVERY)]
+    pub(super) dry_run: bool,
     /// With --recover: the other replicas, if the hub had some and they still run. It joins them instead of using a backup
     #[arg(long, value_name = "HOST", value_delimiter = ',', requires = "recover", help_heading = RECOVERY)]
     pub(super) join: Vec<Host>,
@@ -143,11 +145,7 @@ impl HubCommand {
                 "--recover takes a file, because other users can see arguments; use `--recover -` to type the kit",
             ));
         }
-        let (origin, content) = if path.as_os_str() == "-" {
-            ("your input".to_owned(), ask("Recovery kit:"))
-        } else {
-            (path.display().to_string(), text::read_file(path))
-        };
+        let (origin, content) = read_secret(path, "Recovery kit:");
         let unusable = |error: &dyn std::fmt::Display| local(format_args!("cannot use {origin}: {error}"));
         let content = content.map_err(|error| unusable(&error))?;
         content.parse().map(Some).map_err(|error| unusable(&error))

@@ -1,6 +1,8 @@
 //! The steps of `coordinator hub` up to a directory from which the hub can start.
 
-use zephyrfs_cli::cluster::{Host, Kit};
+use std::path::Path;
+
+use zephyrfs_cli::cluster::{ClusterFolder, Host, Kit};
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
 use zephyrfs_cli::question::confirm;
@@ -9,6 +11,8 @@ use zephyrfs_server::systemd;
 use super::directory::{Data, HubDirectory, Settings};
 use super::start::{self, Origin};
 use super::{HubCommand, checks, local, service};
+use crate::config::ConfigArgs;
+use crate::tools::Subject;
 
 /// Runs the command, except for `--serve`.
 ///
@@ -17,8 +21,12 @@ use super::{HubCommand, checks, local, service};
 pub(crate) async fn run(command: &HubCommand, output: &mut Output<'_>) -> Result<(), CliError> {
     let directory = command.directory()?;
     if command.show_kit {
-        directory.existing_settings()?;
-        return start::show_kit(&directory, output);
+        return start::show_kit(&directory, &directory.existing_settings()?.host, output);
+    }
+    if command.dry_run
+        && let Some(kit) = command.kit()?
+    {
+        return Box::pin(rehearse(command, &directory, &kit, output)).await;
     }
     if command.copy_certificate {
         return start::copy_certificate(&directory, &directory.existing_settings()?);
@@ -49,6 +57,25 @@ pub(crate) async fn run(command: &HubCommand, output: &mut Output<'_>) -> Result
     }
 }
 
+/// Runs a recovery up to the verified backup. Of the hub on this machine, it uses only the name.
+async fn rehearse(
+    command: &HubCommand,
+    directory: &HubDirectory,
+    kit: &Kit,
+    output: &mut Output<'_>,
+) -> Result<(), CliError> {
+    let host = command.host(directory.settings()?.map(|earlier| earlier.host).as_ref())?;
+    let write_keys = |path: &Path| {
+        let folder = ClusterFolder::at(path.to_owned());
+        folder.derive_keys(kit).map(|()| folder)
+    };
+    let recovery = command.recovery.begin(Subject::Hub { ca_id: kit.ca_id()? })?;
+    let config = ConfigArgs::default();
+    recovery
+        .rehearse_in_copy(write_keys, &host, &config, output)
+        .await
+}
+
 struct Setup<'a> {
     command: &'a HubCommand,
     directory: &'a HubDirectory,
@@ -61,7 +88,8 @@ impl Setup<'_> {
             command, directory, ..
         } = self;
         let kit = command.kit()?;
-        let given = command.recovery.given_backup()?;
+        let ca_id = kit.as_ref().map(Kit::ca_id).transpose()?.unwrap_or_default();
+        let recovery = command.recovery.begin(Subject::Hub { ca_id })?;
         let earlier = directory.settings()?;
         let host = command.host(earlier.as_ref().map(|earlier| &earlier.host))?;
         let is_same = match &earlier {
@@ -74,9 +102,19 @@ impl Setup<'_> {
             certificate: command.certificate_source(&host, earlier_source)?,
             host: host.clone(),
         };
-        settings.certificate.read_own(&host.host).map_err(local)?;
+        let has_data = is_same && directory.data(&host)? != Data::Lost;
+        match settings.certificate.read_own(&host.host) {
+            Ok(_) => {}
+            // Nodes, mirrors and the command line use another certificate, and must keep working.
+            Err(error) if has_data && earlier.as_ref() == Some(&settings) => {
+                output.note(&format!(
+                    "warning: browsers and S3 clients get no valid certificate: {error}"
+                ));
+            }
+            Err(error) => return Err(local(error)),
+        }
 
-        if is_same && directory.data(&host)? != Data::Lost {
+        if has_data {
             return self.keep(settings, earlier.as_ref(), output).await;
         }
         if is_same && kit.is_none() {
@@ -113,10 +151,12 @@ impl Setup<'_> {
         if !command.join.is_empty() {
             return Ok((settings, Origin::Joining));
         }
-        let typed_in = std::env::current_dir().map_err(local)?;
+        directory.cluster.restore_recovery_key(&host, output)?;
         directory.enter(&host)?;
-        let config = directory.config_args(&host);
-        let files = Box::pin(command.recovery.recover(&config, given, &typed_in, output)).await?;
+        let recovered = Box::pin(recovery.restore(&directory.config_args(&host), output)).await?;
+        let served = recovered.replicas.into_values().flat_map(|replica| replica.chain);
+        directory.cluster.restore_endorsements(&host, served.collect())?;
+        let files = recovered.files;
         Ok((settings, Origin::Recovered { files }))
     }
 
@@ -192,6 +232,7 @@ impl Setup<'_> {
             self.directory.certificate(host).clear().map_err(local)?;
             self.directory.save(&settings)?;
         }
+        let has_changed = self.directory.cluster.restore_recovery_key(host, output)? || has_changed;
         Ok((settings, Origin::Existing { has_changed }))
     }
 

@@ -44,11 +44,21 @@ pub(super) enum Origin {
     Joining,
 }
 
-pub(super) fn show_kit(directory: &HubDirectory, output: &mut Output<'_>) -> Result<(), CliError> {
+pub(super) fn show_kit(
+    directory: &HubDirectory,
+    hub: &Host,
+    output: &mut Output<'_>,
+) -> Result<(), CliError> {
     let Some(kit) = directory.cluster.kit()? else {
         let file = directory.cluster.kit_file();
         return Err(local(format_args!("cannot read {}; use sudo", file.display())));
     };
+    if let Some(name) = directory.cluster.foreign_recovery_keys(hub, &kit).first() {
+        return Err(CliError::Rejected(format!(
+            "{} is not the key of the kit, so the kit would not bring this hub back; run `coordinator hub`, which puts that key back",
+            directory.cluster.shown(name)
+        )));
+    }
     output.text(&kit.notice())?;
     directory.mark_kit_as_seen()
 }
@@ -91,7 +101,7 @@ pub(super) fn in_foreground(
         output.text(&format!("{NEXT_STEPS}\n"))?;
     }
     if directory.is_kit_unseen() && io::stdout().is_terminal() {
-        show_kit(directory, output)?;
+        show_kit(directory, host, output)?;
     } else if directory.is_kit_unseen() {
         // The output of a server usually goes into a log.
         output.note(&format!(
@@ -120,8 +130,11 @@ pub(super) async fn as_service(
     // After a failed order, a restart tries again at once.
     let has_failed = matches!(certificate.progress(), Progress::Failed(_));
     certificate.forget_failure().map_err(local)?;
-    copy_certificate(directory, settings)?;
     let is_unchanged = origin == Origin::Existing { has_changed: false };
+    match copy_certificate(directory, settings) {
+        Err(error) if is_unchanged => output.note(&format!("the hub keeps its last certificate: {error}")),
+        copied => copied?,
+    }
     service::start(directory, settings, has_failed || !is_unchanged)?;
     let stats = stats_of(directory, host, START_TIMEOUT).await;
     let stats = stats.map_err(|error| service::failure(&error))?;
@@ -143,7 +156,7 @@ pub(super) async fn as_service(
     }
     if directory.is_kit_unseen() {
         output.text("\n")?;
-        show_kit(directory, output)?;
+        show_kit(directory, host, output)?;
     }
     certified.and_then(|()| require_files(origin))
 }
@@ -153,9 +166,7 @@ const fn headline(origin: Origin) -> &'static str {
         Origin::New => {
             "This is a new, empty hub. To bring back a lost one instead, repeat the command with --recover.\n"
         }
-        Origin::Recovered { .. } => {
-            "Users and devices that were removed after the backup are back; check `coordinator user list`.\n\n"
-        }
+        Origin::Recovered { .. } => "\n",
         Origin::Existing { .. } | Origin::Joining => "",
     }
 }

@@ -22,7 +22,7 @@ use zephyrfs_server::help_files::HelpFiles;
 use crate::config::{ConfigArgs, add_missing_dashes};
 use crate::hub::{self, HubCommand};
 use backup::{BackupAction, BackupCommand};
-pub(crate) use backup::{RecoveryArgs, restore_advice};
+pub(crate) use backup::{RecoveryArgs, Subject, restore_advice};
 pub(crate) use exchange::is_bbolt;
 use exchange::{ExportCommand, ImportCommand};
 use health::HealthCommand;
@@ -130,6 +130,7 @@ async fn execute(tool: Tool, streams: Streams<'_>) -> Result<(), CliError> {
             BackupAction::Create(client) => {
                 zephyrfs_cli::backup::create(&mut Session::new(&client, streams)?).await
             }
+            BackupAction::Confirm(command) => command.run(&mut Session::new(&command.client, streams)?).await,
             BackupAction::List(command) => {
                 let mut output = Output::new(streams, command.output);
                 command.run(&mut output).await

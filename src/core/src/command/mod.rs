@@ -13,6 +13,7 @@ mod change_lock;
 mod change_named_row;
 mod change_user;
 mod compose_file;
+mod confirmation;
 mod copies;
 mod delete_copies;
 mod delete_file;
@@ -60,6 +61,7 @@ pub use change_lock::ChangeLock;
 pub use change_named_row::{ChangeNamedRow, NamedChange};
 pub use change_user::{UserChange, UserStep};
 pub use compose_file::{ComposeFile, FolderRename, Source, VouchedCopy, confirmed_copies};
+pub use confirmation::Confirmation;
 pub use delete_copies::DeleteCopies;
 pub use delete_file::{DeleteFile, DeleteFileIf, DeleteWithFolder, MarkDeleted};
 pub use discard_files::DiscardFiles;
@@ -211,7 +213,7 @@ pub enum Command {
     ChangeLock(ChangeLock),
     /// Deletes a remembered request.
     #[cfg(test)]
-    #[serde(rename = "ForgetRequest@18")]
+    #[serde(rename = "ForgetRequest@19")]
     ForgetRequest(ForgetRequest),
 }
 

@@ -16,6 +16,9 @@ pub struct RecordKnowledge {
     pub node: NodeId,
     /// The report, as the proposer has checked it.
     pub knowledge: Knowledge,
+    /// Only the backup changes. The node itself may report the rest at the same time.
+    #[serde(default, rename = "only_backup@18")]
+    pub only_backup: bool,
 }
 
 impl RecordKnowledge {
@@ -32,7 +35,14 @@ impl RecordKnowledge {
             return Err(Rejection::NodeNotFound { node });
         };
         let mut row = NodeRow::clone(known);
-        row.set_knowledge(Some(Box::new(self.knowledge.clone())));
+        let knowledge = match &known.knowledge {
+            Some(reported) if self.only_backup => Knowledge {
+                backup: self.knowledge.backup,
+                ..Knowledge::clone(reported)
+            },
+            _ => self.knowledge.clone(),
+        };
+        row.set_knowledge(Some(Box::new(knowledge)));
         let mut effects = Effects::answer(Response::NodeStateSet { status: row.status() });
         if row != **known {
             effects.mutations.push(Mutation::PutNode(node, Box::new(row)));
@@ -88,6 +98,7 @@ mod tests {
             ..Knowledge::default()
         };
         let command = RecordKnowledge {
+            only_backup: false,
             node: "a".into(),
             knowledge: knowledge.clone(),
         };

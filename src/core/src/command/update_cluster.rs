@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::context::Context;
 use crate::effects::{Effects, Mutation};
 use crate::response::Response;
-use crate::row::{ClusterRow, DataSettings, History};
+use crate::row::{ClusterRow, DataSettings, History, Holder, NamedRow, RecoveryRow};
 use crate::units::Timestamp;
 use crate::view::{ReadSet, View};
 
@@ -68,12 +68,16 @@ pub enum UpdateCluster {
         /// Time of the last report.
         until: Timestamp,
     },
+    /// Sets [`ClusterRow::holders`].
+    #[serde(rename = "ChooseHolders@18")]
+    ChooseHolders(Vec<Holder>),
 }
 
 impl UpdateCluster {
     pub(super) fn reads() -> ReadSet {
         ReadSet {
             cluster: true,
+            named: vec![RecoveryRow::ID.to_owned()],
             ..ReadSet::default()
         }
     }
@@ -81,24 +85,46 @@ impl UpdateCluster {
     pub(super) fn decide(&self, view: &View, context: &Context) -> Effects {
         let known = view.cluster.clone();
         let mut row = known.clone().unwrap_or_default();
+        let mut mutations = Vec::new();
+        if let Self::Supervise { cluster_id, .. } = self
+            && let Some(NamedRow::Recovery(mark)) = view.named.get(RecoveryRow::ID)
+            && row.cluster_id != *cluster_id
+            && context.logs_changed_rows()
+        {
+            row = row.recovered(mark, cluster_id, context.now);
+            if mark.complete_state.is_some() {
+                mutations.push(Mutation::DeleteNamed(RecoveryRow::ID.to_owned()));
+            }
+        }
+        self.change(&mut row, known.is_some(), context);
+        let is_ignored = known.is_none()
+            && matches!(
+                self,
+                Self::WantBackup | Self::BackedUp(_) | Self::ChooseHolders(_)
+            );
+        // Without a cluster id, a new row would look like a restored one.
+        if known.as_ref() != Some(&row) && !is_ignored {
+            mutations.push(Mutation::PutCluster(Box::new(row)));
+        }
+        Effects {
+            mutations,
+            response: Response::ClusterUpdated,
+        }
+    }
+
+    fn change(&self, row: &mut ClusterRow, exists: bool, context: &Context) {
         match self {
             Self::Supervise { cluster_id, settings } => {
-                if known.is_none() {
-                    row = ClusterRow {
-                        cluster_id: cluster_id.clone(),
-                        ..row
-                    };
+                if !exists {
+                    row.cluster_id.clone_from(cluster_id);
                 }
                 if row.settings == DataSettings::default() {
                     row.adopt_settings(*settings);
                 }
                 if context.tracks_copies() {
                     row.record_gap(context.now);
-                    row.tracked_since.get_or_insert(if known.is_some() {
-                        context.now
-                    } else {
-                        Timestamp::EPOCH
-                    });
+                    row.tracked_since
+                        .get_or_insert(if exists { context.now } else { Timestamp::EPOCH });
                     // Earlier versions gave this permission without an operator.
                     row.unknown_deletable_until = row.unknown_deletable_until.min(row.decided_at);
                 }
@@ -115,10 +141,10 @@ impl UpdateCluster {
                 if context.keeps_uploads_longer() {
                     row.adopt_retention();
                 }
-                row = row.supervised(cluster_id, context.now);
+                *row = std::mem::take(row).supervised(cluster_id, context.now);
             }
             Self::RolledBack { seen } => {
-                if known.is_some() && *seen >= row.restored_at {
+                if exists && *seen >= row.restored_at {
                     row.record_rollback(*seen, context.now);
                 }
             }
@@ -126,10 +152,7 @@ impl UpdateCluster {
             Self::UpgradedWithoutBackup => row.upgraded_without_backup = Some(context.now),
             Self::OutageEnded => row.outage_ended_at = context.now,
             Self::Hold => row.is_on_hold = true,
-            // Without a cluster id, a new row would look like a restored one.
-            Self::WantBackup | Self::BackedUp(_) if known.is_none() => {
-                return Effects::answer(Response::ClusterUpdated);
-            }
+            Self::ChooseHolders(holders) => row.holders.clone_from(holders),
             Self::BackedUp(at) => {
                 row.backed_up_at = at.and_then(|at| row.backed_up_at.max(Some(at.min(context.now))));
             }
@@ -170,14 +193,6 @@ impl UpdateCluster {
                 row.unknown_kept_until = row.unknown_kept_until.max(*until);
                 row.record_decision(context.now);
             }
-        }
-        let has_changed = known.as_ref() != Some(&row);
-        Effects {
-            mutations: has_changed
-                .then_some(Mutation::PutCluster(Box::new(row)))
-                .into_iter()
-                .collect(),
-            response: Response::ClusterUpdated,
         }
     }
 }

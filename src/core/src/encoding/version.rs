@@ -68,11 +68,14 @@ impl Version {
     /// First version with listed versions and locks.
     pub const LOCKS: Self = Self(17);
 
+    /// First version whose engines log the keys of changed rows, so that nodes can follow each change.
+    pub const CHANGED_ROWS: Self = Self(18);
+
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(17);
+    pub const NEWEST: Self = Self(18);
     /// The next version, which only tests support.
     #[cfg(test)]
-    pub const NEXT_IN_TESTS: Self = Self(18);
+    pub const NEXT_IN_TESTS: Self = Self(19);
 
     /// The newest version that the code can represent. Programs write and accept it only if they are started with it.
     #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Finds the newest backup that would survive the loss of all replicas.
 
 use super::{Details, Facts, Grade, Problem, ProblemKind};
+use crate::changed_rows::ChangeCounts;
 use crate::id::NodeId;
 use crate::node_backups::{Schedule, holders, surviving_on};
 use crate::row::KeptBackup;
@@ -25,6 +26,21 @@ pub struct BackupFacts {
     pub are_nodes_beside_replica: bool,
     /// The data version does not rise, because the backup before that fails.
     pub block_upgrade: bool,
+    /// Time of the last change that a backup needs, if the engine logs them.
+    pub changed_at: Option<Timestamp>,
+    /// The changes that the only replica has acknowledged, although no node has them.
+    pub unconfirmed: Option<Unconfirmed>,
+    /// The operator has not shown that they have a copy of the current recovery key or kit.
+    pub is_key_unconfirmed: bool,
+}
+
+/// Changes that exist only on the machine of the only replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Unconfirmed {
+    /// The nodes have everything up to this time; `None` if they have no backup.
+    pub after: Option<Timestamp>,
+    /// What has changed, if that is known.
+    pub counts: ChangeCounts,
 }
 
 /// The newest backup that would survive the loss of all replicas.
@@ -36,6 +52,8 @@ pub enum SurvivingBackup {
         backup: KeptBackup,
         /// Time of this finding.
         now: Timestamp,
+        /// It has the last change.
+        is_current: bool,
         /// The nodes that have it, or another one of the same round.
         nodes: Vec<NodeId>,
     },
@@ -55,10 +73,10 @@ pub enum SurvivingBackup {
 }
 
 impl SurvivingBackup {
-    /// Returns the time of the backup, if there is one.
-    pub const fn created_at(&self) -> Option<Timestamp> {
+    /// Returns the time up to which the backup has all changes, if there is one.
+    pub const fn complete_until(&self) -> Option<Timestamp> {
         match self {
-            Self::OnNodes { backup, .. } => Some(backup.created_at),
+            Self::OnNodes { backup, .. } => Some(backup.current_at),
             Self::External { created_at, .. } => Some(*created_at),
             Self::NotYet | Self::LeftToDatabase | Self::Missing => None,
         }
@@ -76,10 +94,21 @@ impl SurvivingBackup {
 
 pub(super) fn surviving(facts: &Facts<'_>) -> SurvivingBackup {
     let key = facts.backups.on_nodes.map(|schedule| schedule.key);
+    let with_progress = |id: &NodeId, recorded: KeptBackup| {
+        let mut known = facts.backups_complete_until.iter();
+        match known.find(|(node, time)| node == id && *time > recorded.current_at) {
+            Some((_, time)) => KeptBackup {
+                created_at: *time,
+                current_at: *time,
+                ..recorded
+            },
+            None => recorded,
+        }
+    };
     let kept: Vec<_> = facts
         .nodes
         .nodes()
-        .filter_map(|node| Some((node.id, surviving_on(node.row)?)))
+        .filter_map(|node| Some((node.id, with_progress(node.id, surviving_on(node.row)?))))
         .filter(|(_, backup)| Some(backup.key) == key)
         .collect();
     let newest = kept
@@ -94,12 +123,20 @@ pub(super) fn surviving(facts: &Facts<'_>) -> SurvivingBackup {
     if let Some(backup) = newest.filter(|backup| Some(backup.current_at) >= last_external) {
         // Each replica writes its own backups, so those of one round differ in their times.
         let round = on_nodes.map_or(Millis::new(0), |schedule| schedule.interval_for(backup.size));
-        let recent = kept
-            .iter()
-            .filter(|(_, other)| backup.created_at.since(other.current_at) <= round);
+        let has_last_change =
+            |kept: &KeptBackup| facts.backups.changed_at.is_some_and(|at| at <= kept.current_at);
+        let is_current = has_last_change(&backup);
+        let recent = kept.iter().filter(|(_, other)| {
+            if is_current {
+                has_last_change(other)
+            } else {
+                backup.created_at.since(other.current_at) <= round
+            }
+        });
         return SurvivingBackup::OnNodes {
             backup,
             now: facts.now,
+            is_current,
             nodes: recent.map(|(id, _)| (*id).clone()).collect(),
         };
     }
@@ -135,9 +172,18 @@ pub(super) fn problems(facts: &Facts<'_>, surviving: &SurvivingBackup) -> Vec<Pr
         problems.push(Problem::single(ProblemKind::NoUpgradeBackup, Details::None));
     }
     let backups = facts.backups;
+    if let Some(unconfirmed) = backups.unconfirmed {
+        problems.push(Problem::single(
+            ProblemKind::ChangesOnlyHere,
+            Details::Unconfirmed(unconfirmed),
+        ));
+    }
+    if backups.is_key_unconfirmed {
+        problems.push(Problem::single(ProblemKind::KitUnconfirmed, Details::None));
+    }
     let is_on_one_machine =
         backups.are_nodes_beside_replica && backups.last_external.is_none() && !backups.are_copied_elsewhere;
-    if (surviving.created_at().is_none() || is_on_one_machine) && needs_backup(facts) {
+    if (surviving.complete_until().is_none() || is_on_one_machine) && needs_backup(facts) {
         problems.push(Problem::single(ProblemKind::NoSurvivingBackup, Details::None));
     }
     problems
@@ -157,9 +203,6 @@ fn overdue_holders(facts: &Facts<'_>) -> Vec<NodeId> {
     let (Some(schedule), Some(cluster)) = (facts.backups.on_nodes, facts.cluster) else {
         return Vec::new();
     };
-    holders(facts.nodes)
-        .into_iter()
-        .filter(|node| schedule.is_overdue(node.row, cluster.supervised_since, facts.now))
-        .map(|node| node.id.clone())
-        .collect()
+    let holders = holders(facts.nodes, Some(cluster));
+    schedule.overdue(&holders, facts.nodes, cluster, facts.now)
 }

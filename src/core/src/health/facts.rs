@@ -42,6 +42,8 @@ pub struct Facts<'a> {
     pub full_disks: &'a FullDisks,
     /// The state of backups.
     pub backups: BackupFacts,
+    /// The nodes that get changes from this replica, each with the time up to which it has all. Their rows lag behind that.
+    pub backups_complete_until: &'a [(NodeId, Timestamp)],
     /// The room that versions take.
     pub history: &'a HistoryFacts,
     /// The plain content in a cluster that encrypts.

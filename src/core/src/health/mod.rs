@@ -25,7 +25,7 @@ mod uploads;
 mod watched;
 
 pub use answer::{Answer, Answers, Caveat, Grade};
-pub use backups::{BackupFacts, SurvivingBackup};
+pub use backups::{BackupFacts, SurvivingBackup, Unconfirmed};
 pub use facts::{Counts, Facts, HealthSettings};
 pub use files::{CanRead, Doubt, MayFail};
 pub use forecast::{Month, add_space_sample, daily_growth};

@@ -9,7 +9,7 @@ use crate::evidence::BrokenLink;
 use crate::id::NodeId;
 use crate::placement::Purpose;
 use crate::row::capability::{CERTIFICATE_EXPIRY, HOST};
-use crate::row::{DiskEvidence, HeartbeatRow, NodeRow, NodeStatus, ObservedState, Traffic};
+use crate::row::{ClusterRow, DiskEvidence, HeartbeatRow, NodeRow, NodeStatus, ObservedState, Traffic};
 use crate::units::{ByteSize, Millis, Timestamp};
 
 /// The leader counts with a view of the nodes that can be this much older.
@@ -35,6 +35,9 @@ pub(super) fn assess(facts: &Facts<'_>) -> NodeFindings {
             facts.database_problem.is_none() && node.is_late(nodes.now, facts.settings.two_heartbeats);
         let may_be_gone = is_quiet || failing_sole_node == Some(node.id);
         let mut kinds = problems_of(node.row, nodes, may_be_gone);
+        if facts.cluster.is_some_and(ClusterRow::was_recovered_completely) {
+            kinds.retain(|kind| *kind != ProblemKind::StateRestored);
+        }
         if is_needed(node.row) && nodes.is_local(node.id) {
             kinds.push(ProblemKind::NodesLocal);
         }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{MassChange, Space};
+use super::{MassChange, Space, Unconfirmed};
 use crate::directory::NodeBehind;
 use crate::evidence::BrokenLink;
 use crate::id::NodeId;
@@ -105,9 +105,11 @@ problem_kinds! {
     NodeCaDiffers, "node_ca_differs", Warning;
     NodesBehind, "nodes_behind", Warning;
     RecoveryKeysDiffer, "recovery_keys_differ", Warning;
+    ChangesOnlyHere, "changes_only_here", Warning;
     BackupsFailing, "backups_failing", Warning;
     SpaceHeldForBackup, "space_held_for_backup", Warning;
     NoSurvivingBackup, "no_surviving_backup", Warning;
+    KitUnconfirmed, "kit_unconfirmed", Warning;
     NoUpgradeBackup, "no_upgrade_backup", Warning;
     NoRecoveryKey, "no_recovery_key", Warning;
     EncryptionWaits, "encryption_waits", Warning;
@@ -159,6 +161,7 @@ impl Problem {
             | Details::Nodes(_)
             | Details::Behind(_)
             | Details::NewerBackup { .. }
+            | Details::Unconfirmed(_)
             | Details::Replicas(_)
             | Details::Keys(_)
             | Details::Locked { .. }
@@ -221,6 +224,8 @@ pub enum Details {
         /// The value for `backup recover --cluster`.
         cluster: u64,
     },
+    /// The changes that no node has.
+    Unconfirmed(Unconfirmed),
     /// Names of the affected replicas.
     Replicas(Vec<String>),
     /// Names of the replicas, each with the id of its recovery key.

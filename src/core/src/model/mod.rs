@@ -191,6 +191,27 @@ impl Model {
     }
 }
 
+impl FromIterator<Row> for Model {
+    /// Imports the rows of a dump.
+    fn from_iter<I: IntoIterator<Item = Row>>(rows: I) -> Self {
+        let put = |row| match row {
+            Row::Node(id, row) => Mutation::PutNode(id, row),
+            Row::Beat(id, row) => Mutation::PutBeat(id, row),
+            Row::File(id, row) => Mutation::PutFile(id, row),
+            Row::Chunk(id, row) => Mutation::PutChunk(id, row),
+            Row::Sharer(chunk, file, index) => Mutation::PutSharer(chunk, file, index),
+            Row::Release(id, row) => Mutation::PutRelease(id, row),
+            Row::Request(key, row) => Mutation::PutRequest(key, row),
+            Row::Task(node, chunk, row) => Mutation::PutTask(node, chunk, row),
+            Row::Named(id, row) => Mutation::PutNamed(id, row),
+            Row::Policy(prefix, row) => Mutation::PutPolicy(prefix, row),
+        };
+        let mut model = Self::default();
+        model.write_all(&Vec::from_iter(rows.into_iter().map(put)));
+        model
+    }
+}
+
 impl RowStore for Model {
     type Error = Infallible;
 

@@ -24,7 +24,7 @@ impl Keys {
             KeyRecord::Folder(folder) => {
                 self.folders.insert(folder.name.clone(), (folder, row.written_at));
             }
-            KeyRecord::Note(_) => {}
+            KeyRecord::Note(_) | KeyRecord::Saved(_) => {}
         }
     }
 

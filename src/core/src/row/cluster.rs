@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ChunkRow, History, NodeRow, Timeline};
+use super::{ChunkRow, History, Holder, NodeRow, Predecessor, RecoveryRow, Timeline};
 use crate::units::{Millis, Timestamp};
 
 /// A longer pause is an interruption: the cluster was down, or a clock jumped.
@@ -59,7 +59,7 @@ pub struct ClusterRow {
     /// expires, until an operator decides.
     #[serde(default, rename = "is_on_hold@16")]
     pub is_on_hold: bool,
-    /// Backups on nodes from before this time are replaced soon, because they lack a revocation or an operator has asked for it.
+    /// Last time at which an operator asked for a backup.
     #[serde(default, rename = "backup_wanted_at@16")]
     pub backup_wanted_at: Timestamp,
     /// Time of the newest backup that would survive the loss of all replicas; the epoch before the first one. `None` if the cluster
@@ -69,6 +69,12 @@ pub struct ClusterRow {
     /// [`DataSettings::retention`], once the rules follow it; `None` while it is `gc_grace`.
     #[serde(default, rename = "keep_uploaded@17")]
     pub keep_uploaded: Option<Millis>,
+    /// The nodes that keep a current backup. The engines log changed rows from the first choice on.
+    #[serde(default, rename = "holders@18")]
+    pub holders: Vec<Holder>,
+    /// The lost cluster, if this one was recovered from the nodes.
+    #[serde(default, rename = "predecessor@18")]
+    pub predecessor: Option<Predecessor>,
 }
 
 /// Limits of an operator on repair.
@@ -144,6 +150,36 @@ impl ClusterRow {
             history: timeline.map(|timeline| timeline.into_history(latest)),
             ..self.restored()
         }
+    }
+
+    /// Returns the row with which the first leader after a recovery begins. If nothing was lost, that is the row of the lost
+    /// cluster, so the recovery counts only as a pause.
+    #[must_use]
+    pub(crate) fn recovered(self, mark: &RecoveryRow, cluster_id: &str, now: Timestamp) -> Self {
+        let row = mark.complete_state.as_deref().map_or(self, |lost| Self {
+            cluster_id: cluster_id.to_owned(),
+            // The nodes may have made or deleted copies in the last moment.
+            was_restored: true,
+            ..lost.clone()
+        });
+        Self {
+            predecessor: Some(mark.predecessor(now)),
+            ..row
+        }
+    }
+
+    /// Returns true if the last restoration was a recovery that has lost nothing.
+    pub fn was_recovered_completely(&self) -> bool {
+        !self.is_on_hold
+            && self
+                .predecessor
+                .is_some_and(|lost| self.restored_at < lost.replaced_at)
+    }
+
+    /// Returns true if no operator has decided about deletions since a recovery.
+    pub fn is_recovery_undecided(&self) -> bool {
+        self.predecessor
+            .is_some_and(|predecessor| self.decided_at < predecessor.replaced_at)
     }
 
     /// Returns what a dump needs to keep the history; `None` before data version 17, whose dumps older releases must read.

@@ -25,6 +25,28 @@ pub enum KeyRecord {
     Folder(FolderKeys),
     /// A fact that one replica tells the others.
     Note(KeyNote),
+    /// The keys of which the operator has a copy.
+    #[serde(rename = "Saved@18")]
+    Saved(SavedKeys),
+}
+
+/// The keys that the operator has entered from their own copy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SavedKeys {
+    /// Id of the recovery key.
+    pub recovery_key: String,
+    /// Id of the CA's key, if the copy is a hub's kit.
+    pub ca: Option<String>,
+}
+
+impl SavedKeys {
+    /// Id of the only such row.
+    pub const ID: &str = "keys-saved";
+
+    /// Returns true if the copy recovers a cluster with these keys.
+    pub fn fit(&self, recovery_key: &str, ca: &str) -> bool {
+        self.recovery_key == recovery_key && self.ca.as_ref().is_none_or(|own| own == ca)
+    }
 }
 
 /// A fact about encryption that one replica tells the others.

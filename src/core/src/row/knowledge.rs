@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::NodeRow;
-use super::capability::FOLLOWS;
+use super::capability::{FOLLOWS, FOLLOWS_CHANGES};
 use crate::units::{ByteSize, Timestamp};
 
 /// A node's knowledge of its cluster.
@@ -38,6 +38,11 @@ impl NodeRow {
     /// Returns true if the node learns the replicas and the CAs, and keeps backups.
     pub fn follows_cluster(&self) -> bool {
         self.capabilities.contains_key(FOLLOWS)
+    }
+
+    /// Returns true if the node can also append each change to its backup.
+    pub fn follows_changes(&self) -> bool {
+        self.follows_cluster() && self.capabilities.contains_key(FOLLOWS_CHANGES)
     }
 
     /// Returns [`Knowledge::newer_backup_of`] from the last report of the node.

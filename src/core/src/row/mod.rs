@@ -18,6 +18,7 @@ mod drain;
 mod edition;
 mod file;
 mod history;
+mod holder;
 mod keys;
 mod knowledge;
 mod link;
@@ -63,7 +64,10 @@ pub use file::{
     content_size, has_own_key, is_encrypted, key_folder_of,
 };
 pub use history::{Gap, History, Timeline};
-pub use keys::{FolderKey, FolderKeys, HandOver, KeyNote, KeyRecord, KeyRow, Wrap, WrapKind, WrappedSecret};
+pub use holder::{Holder, Predecessor};
+pub use keys::{
+    FolderKey, FolderKeys, HandOver, KeyNote, KeyRecord, KeyRow, SavedKeys, Wrap, WrapKind, WrappedSecret,
+};
 pub use knowledge::{KeptBackup, Knowledge};
 pub use link::{DropRoom, Link, LinkOperation, LinkRow};
 pub use lock::{Authority, Lock, LockMode, LockTerm};

@@ -3,7 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::stored::StoredNamedRow;
-use super::{AnnouncementRow, KeyRecord, KeyRow, LinkRow, MonitoringRow, TokenRow, UserRow};
+use super::{
+    AnnouncementRow, ClusterRow, KeyRecord, KeyRow, LinkRow, MonitoringRow, Predecessor, TokenRow, UserRow,
+};
+use crate::changed_rows::ChangeMark;
 use crate::id::NodeId;
 use crate::units::Timestamp;
 
@@ -50,11 +53,28 @@ pub struct RecoveryRow {
     pub lost_cluster: u64,
     /// Time of the backup.
     pub backup_at: Timestamp,
+    /// Its last change; `None` if the node has kept only whole backups.
+    pub through: Option<ChangeMark>,
+    /// The row of the lost cluster, if the backup has every acknowledged change. Deletions then need no hold.
+    pub complete_state: Option<Box<ClusterRow>>,
 }
 
 impl RecoveryRow {
     /// Id of the only such row.
     pub const ID: &str = "recovery";
+
+    /// Describes the lost cluster for the one that has taken over at a time.
+    pub fn predecessor(&self, replaced_at: Timestamp) -> Predecessor {
+        let whole_backup = ChangeMark {
+            at: self.backup_at,
+            ..ChangeMark::default()
+        };
+        Predecessor {
+            cluster: self.lost_cluster,
+            through: self.through.unwrap_or(whole_backup),
+            replaced_at,
+        }
+    }
 }
 
 impl NamedRow {
@@ -74,7 +94,7 @@ impl NamedRow {
 
     /// Returns true if files would be lost without the row.
     pub(crate) fn is_irreplaceable(&self) -> bool {
-        matches!(self, Self::Keys(row) if !matches!(*row.record, KeyRecord::Note(_)))
+        matches!(self, Self::Keys(row) if matches!(*row.record, KeyRecord::Master(_) | KeyRecord::Folder(_)))
     }
 
     /// Returns true if the row is no longer valid.

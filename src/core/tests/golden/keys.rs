@@ -49,6 +49,7 @@ golden!(key_records, "key_record", KeyRecord {
     KeyRecord::Note(KeyNote::Watching) => KeyRecord::Note(KeyNote::Watching),
     KeyRecord::Note(KeyNote::OldCaller(_)) => KeyRecord::Note(KeyNote::OldCaller("c".to_owned())),
     KeyRecord::Note(KeyNote::Locked(_)) => KeyRecord::Note(KeyNote::Locked("r".to_owned())),
+    KeyRecord::Saved(_) => KeyRecord::Saved(zephyrfs_core::row::SavedKeys { recovery_key: "r".to_owned(), ca: Some("c".to_owned()) }),
 });
 
 #[test]

@@ -256,6 +256,7 @@ golden!(commands, "command", Command {
             backup: Some(KeptBackup { created_at: time(1), current_at: time(2), size: ByteSize::new(3), key: 4 }),
             newer_backup_of: Some(5),
         },
+        only_backup: false,
     }),
     Command::RecordConnectivity(_) => Command::RecordConnectivity(RecordConnectivity {
         reports: [Allowance::Plenty, Allowance::Reserve, Allowance::Exhausted].map(|allowance| ConnectivityReport {
@@ -718,6 +719,8 @@ fn commands_with_content_of_version_16() {
         create(StoredKind::Recovery {
             later_nodes: vec![node("node-1")],
             lost_cluster: 1,
+            through: None,
+            complete_state: None,
         }),
         Command::ReviewDisks(ReviewDisks {
             confined: vec![(node("node-1"), true)],

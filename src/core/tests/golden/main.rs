@@ -9,6 +9,7 @@
 #[macro_use]
 mod fixture;
 
+mod changed_rows;
 mod examples;
 mod keys;
 mod log;

@@ -197,7 +197,7 @@ golden!(named_rows, "named_row", NamedRow {
         created_at: time(1),
         expires_at: time(2),
     }),
-    NamedRow::Recovery(_) => NamedRow::Recovery(RecoveryRow { later_nodes: Vec::new(), lost_cluster: 7, backup_at: time(1) }),
+    NamedRow::Recovery(_) => NamedRow::Recovery(RecoveryRow { later_nodes: Vec::new(), lost_cluster: 7, backup_at: time(1), through: None, complete_state: None }),
     NamedRow::Keys(_) => NamedRow::Keys(KeyRow {
         record: Box::new(KeyRecord::Note(KeyNote::Watching)),
         written_at: time(1),

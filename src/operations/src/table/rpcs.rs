@@ -27,6 +27,10 @@ operations! {
     ReportKnowledge { permission: ActForNode }
     /// Get a backup for a node to keep.
     FetchBackup { permission: ActForNode }
+    /// Wait for the changes to append to a kept backup.
+    FollowChanges { permission: ActForNode, flags: [Stream] }
+    /// Show the kept backups to a replica that does not know the node. Only the recovery key can have made their labels.
+    ShowBackups { permission: Nothing, flags: [Anonymous] }
     /// Hand a kept backup back.
     ReturnBackup { permission: ActForNode }
     /// Rehearse the recovery from the backups on nodes.

@@ -235,6 +235,7 @@ impl PostgresEngine {
             {
                 decided.push(ProposalMutations {
                     id: queued.proposal.id,
+                    version,
                     mutations,
                 });
                 writers.push(&queued.cancellation);

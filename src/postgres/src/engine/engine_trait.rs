@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use tokio::sync::watch;
+use zephyrfs_core::changed_rows::{ChangeMark, ChangedRows};
 use zephyrfs_core::engine::{
     At, ChunkScan, ClusterChange, ClusterError, Engine, EngineError, EngineStatus, Events, EventsError,
     Freshness, KnownNode, NodeWithHeartbeat, Page, ScanCursor, StorageReport, TaskKey,
@@ -16,6 +17,7 @@ use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{EncodedRows, Proposal, ReadSet, Response, Totals, View};
 
 use super::batch::MAX_COMMANDS;
+use super::changed_rows::{changed_rows, last_change};
 use super::errors::not_applied;
 use super::node_chunks::chunks_on;
 use super::reads::{
@@ -347,6 +349,16 @@ impl Engine for PostgresEngine {
         }
         // The connection is closed, because it may have unread rows.
         dumped.map_err(not_applied)
+    }
+
+    async fn last_change(&self) -> Result<Option<ChangeMark>, EngineError> {
+        self.read("last_change", async |connection| last_change(connection).await)
+            .await
+    }
+
+    async fn changed_rows(&self, after: ChangeMark) -> Result<Option<ChangedRows>, EngineError> {
+        let query = async |connection: &mut Session| changed_rows(connection, after).await;
+        self.read("changed_rows", query).await
     }
 
     fn now(&self) -> Timestamp {

@@ -275,6 +275,7 @@ impl PostgresEngine {
         };
         let decided = [ProposalMutations {
             id: proposal.id,
+            version: context.version,
             mutations: &effects.mutations,
         }];
         let write = self

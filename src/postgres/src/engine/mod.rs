@@ -2,6 +2,7 @@
 
 mod batch;
 mod batch_decisions;
+mod changed_rows;
 mod claims;
 mod clock;
 mod duties;

@@ -20,7 +20,7 @@ use crate::statement::join_by_key;
 use crate::tables::{chunks, files, heartbeats, nodes, requests, tasks, tokens};
 
 /// All statements read the same snapshot.
-const SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
+pub(super) const SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
 /// Converts rows to a page. One row more than `limit` was requested, to see whether there are more.
 fn page<K: Clone, V>(

@@ -14,7 +14,7 @@ use crate::columns::{Uuid, to_bigint};
 use crate::error::StoreError;
 use crate::session::Session;
 use crate::statement::join_by_key;
-use crate::tables::events::Delta;
+use crate::tables::events::{Delta, KEY_COUNT};
 
 /// Maximum number of events that get their numbers in one transaction.
 pub(super) const BATCH: usize = 2_000;
@@ -180,12 +180,20 @@ pub(crate) async fn delete_old_events(
     }
     // In that case there may be any number of older events. They are deleted in batches, together with the current
     // ones.
-    let delete = "DELETE FROM events WHERE event_id IN (SELECT event_id FROM events WHERE place <= $1 ORDER BY place LIMIT $2)";
-    let deleted = query(delete)
+    let delete = format!(
+        "WITH deleted AS (DELETE FROM events \
+             WHERE event_id IN (SELECT event_id FROM events WHERE place <= $1 ORDER BY place LIMIT $2) \
+             RETURNING place, happened_at, {KEY_COUNT} AS key_count), \
+         remembered AS (INSERT INTO forgotten_change \
+             SELECT true, place, happened_at FROM deleted WHERE key_count > 0 ORDER BY place DESC LIMIT 1 \
+             ON CONFLICT (only_row) DO UPDATE SET place = excluded.place, happened_at = excluded.happened_at) \
+         SELECT count(*) FROM deleted"
+    );
+    let deleted: i64 = query_scalar(AssertSqlSafe(delete))
         .bind(last)
         .bind(2 * DELETE_BATCH)
-        .execute(&mut *transaction)
+        .fetch_one(&mut *transaction)
         .await?;
     transaction.commit().await?;
-    Ok(to_bigint(deleted.rows_affected()) >= DELETE_BATCH)
+    Ok(deleted >= DELETE_BATCH)
 }

@@ -78,6 +78,7 @@ impl Import {
             // An import writes no events. From now on, an event shows that an instance has written in spite of the
             // import.
             transaction.execute("DELETE FROM events").await?;
+            transaction.execute("DELETE FROM forgotten_change").await?;
             transaction
                 .execute("INSERT INTO imports (only_row, began_at) VALUES (true, clock_timestamp())")
                 .await?;

@@ -1,24 +1,43 @@
 //! Change events, each with its effect on the totals.
 
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 use zephyrfs_core::Totals;
+use zephyrfs_core::changed_rows::RowKey;
 use zephyrfs_core::event::{Change, ChangeKind, EventGroup};
 use zephyrfs_core::units::AppliedIndex;
 
 use super::usage::UsageDelta;
-use crate::columns::{Time, Uuid, decode, encode, from_bigint};
+use crate::columns::{Time, Uuid, decode, encode, from_bigint, to_bigint};
 use crate::error::StoreError;
 use crate::statement::{Statement, number_array, text_array, unnest};
 
 /// Change of each of the totals by a write.
 pub(crate) type Delta = [i64; Totals::COUNTS];
 
+/// SQL expression for the number of an event's keys of changed rows, or null before the data version has them. It follows the
+/// changes of the totals, because a further column would lock the table while older instances use it.
+pub(crate) const KEY_COUNT: &str = "totals_delta[10]";
+const _: () = assert!(Totals::COUNTS == 9);
+
+/// The column `changes`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Content<'w> {
+    changes: Cow<'w, [Change]>,
+    #[serde(default, rename = "keys@18")]
+    pub(crate) keys: Cow<'w, [RowKey]>,
+}
+
 /// Event of a write.
 pub(crate) struct NewEvent<'w> {
     /// Id of the proposal. It is the primary key, so a proposal cannot be written twice, however often it is retried.
     pub(crate) id: Uuid,
     pub(crate) changes: &'w [Change],
+    /// Keys for the log of changed rows; `None` before the data version has that log.
+    pub(crate) keys: Option<&'w [RowKey]>,
     pub(crate) delta: &'w Delta,
     pub(crate) usage: &'w UsageDelta,
 }
@@ -34,10 +53,16 @@ pub(crate) fn insert(statement: &mut Statement, at: Time, events: &[NewEvent<'_>
             .iter()
             .any(|change| change.kind() == ChangeKind::Node)
     };
-    let changes = events.iter().map(|event| encode(&event.changes));
-    let deltas = events
-        .iter()
-        .map(|event| number_array(event.delta.iter().copied()));
+    let changes = events.iter().map(|event| {
+        encode(&Content {
+            changes: event.changes.into(),
+            keys: event.keys.unwrap_or_default().into(),
+        })
+    });
+    let deltas = events.iter().map(|event| {
+        let key_count = event.keys.map(|keys| to_bigint(keys.len() as u64));
+        number_array(event.delta.iter().copied().chain(key_count))
+    });
     let at = statement.bind(at)?;
     statement.bind(events.iter().map(|event| event.id).collect::<Vec<_>>())?;
     statement.bind(events.iter().map(is_about_nodes).collect::<Vec<_>>())?;
@@ -96,7 +121,7 @@ pub(crate) const COLUMNS: &str = "place, happened_at, changes";
 
 /// Returns `None` for an event without changes for watchers.
 pub(crate) fn read(row: &PgRow) -> Result<Option<EventGroup>, StoreError> {
-    let changes: Vec<Change> = decode("an event", row.try_get("changes")?)?;
+    let Content { changes, .. } = decode("an event", row.try_get("changes")?)?;
     if changes.is_empty() {
         return Ok(None);
     }

@@ -404,6 +404,7 @@ async fn move_out_of_an_inner_quota_competes_with_a_new_file() {
     let mut inner = loaded.view.policies.0["a/b/"].clone();
     (inner.files, inner.bytes) = (0, 0);
     let moved = ProposalMutations {
+        version: zephyrfs_core::encoding::Version::NEWEST,
         id: file("unused", 0).id,
         mutations: &[Mutation::PutPolicy("a/b/".to_owned(), inner)],
     };

@@ -96,6 +96,7 @@ impl StoreUnderTest for Tables {
             let effects = decide(envelope, &loaded.view, &context)?;
             let decided = ProposalMutations {
                 id: envelope.proposal.id,
+                version: context.version,
                 mutations: &effects.mutations,
             };
             let write = Write::prepare(&mut transaction, &[decided], loaded)

@@ -64,7 +64,7 @@ impl Write {
         }
         let (mut view, mut records) = (Cow::Borrowed(&loaded.view), Vec::new());
         for one in decided {
-            records.push(record(one.mutations, &view));
+            records.push(record(one, &view));
             if records.len() < decided.len() {
                 apply(view.to_mut(), one.mutations);
             }
@@ -166,6 +166,7 @@ fn insert_events(
     let events = events.map(|(one, written)| NewEvent {
         id: Uuid(*one.id.as_bytes()),
         changes: &written.changes,
+        keys: written.keys.as_deref(),
         delta: &written.delta,
         usage: &written.usage,
     });

@@ -1,15 +1,20 @@
 //! Records the changes of a write, for watchers and for the totals.
 
+use zephyrfs_core::changed_rows::{RowKey, keys_to_log};
+use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::TaskKey;
 use zephyrfs_core::event::{Change, PreviousFile, Recorder};
 use zephyrfs_core::{Mutation, Totals, View};
 
+use super::ProposalMutations;
 use crate::tables::events::Delta;
 use crate::tables::usage::UsageDelta;
 
 /// Changes of a write, for watchers, for the totals and for the usage of nodes.
 pub(crate) struct ChangeRecord {
     pub(crate) changes: Vec<Change>,
+    /// As [`NewEvent::keys`](crate::tables::events::NewEvent::keys).
+    pub(super) keys: Option<Vec<RowKey>>,
     pub(crate) delta: Delta,
     pub(super) usage: UsageDelta,
 }
@@ -17,7 +22,10 @@ pub(crate) struct ChangeRecord {
 impl ChangeRecord {
     /// Returns true if the write needs no event.
     pub(super) fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.delta.iter().all(|delta| *delta == 0) && self.usage.is_empty()
+        self.changes.is_empty()
+            && self.keys.as_ref().is_none_or(Vec::is_empty)
+            && self.delta.iter().all(|delta| *delta == 0)
+            && self.usage.is_empty()
     }
 }
 
@@ -25,7 +33,8 @@ impl ChangeRecord {
 const INITIAL_COUNT: u64 = 1 << 62;
 
 /// Compares mutations with the rows that they replace.
-pub(super) fn record(mutations: &[Mutation], view: &View) -> ChangeRecord {
+pub(super) fn record(decided: &ProposalMutations<'_>, view: &View) -> ChangeRecord {
+    let mutations = decided.mutations;
     let mut totals = Totals::from_counts([INITIAL_COUNT; Totals::COUNTS]);
     let mut recorder = Recorder::new(&mut totals);
     let old_task = |key: &TaskKey| view.tasks.get(key);
@@ -83,6 +92,7 @@ pub(super) fn record(mutations: &[Mutation], view: &View) -> ChangeRecord {
     }
     ChangeRecord {
         changes,
+        keys: (decided.version >= Version::CHANGED_ROWS).then(|| keys_to_log(mutations, view)),
         delta,
         usage: UsageDelta::from_mutations(mutations, view),
     }

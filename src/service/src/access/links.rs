@@ -277,7 +277,6 @@ impl Access {
                 index = self.change_user(user, step, &context).await?;
             }
         }
-        self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value: () })
     }
 

@@ -3,7 +3,7 @@
 use zephyrfs_core::ReadSet;
 use zephyrfs_core::engine::Freshness;
 use zephyrfs_proto::coordinator as wire;
-use zephyrfs_tls::{ChunkOperation, ChunkTicket, NEEDS_TICKET};
+use zephyrfs_tls::{ChunkOperation, ChunkTicket, NEEDS_TICKET, TicketKey};
 
 use super::Access;
 use super::tickets::{is_hex, key_row, public_key};
@@ -101,7 +101,14 @@ impl Access {
         let is_current = now.as_millis() / 1_000 < head.expires_at
             && token.is_none_or(|id| valid_token(&view, id, now).is_some())
             && revocation.is_none_or(|id| !view.named.contains_key(&id));
+        // With a full disk, this replica cannot store its key.
+        let own = self
+            .ticket_key
+            .as_ref()
+            .filter(|own| own.id() == head.key)
+            .map(TicketKey::public);
         let Some(key) = public_key(&view, head.key)
+            .or_else(|| own.as_ref().map(|key| &key[..]))
             .filter(|key| is_current && ticket.is_for(key, &check.node_id, &check.chunk_id))
         else {
             return Ok(Verdict::Invalid);

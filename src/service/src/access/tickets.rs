@@ -159,8 +159,10 @@ impl Access {
             .view("the nodes", reads, local(), context.deadline)
             .await?;
         if let Err(error) = self.publish(key, &view, context).await {
-            // Only nodes with HTTPS are shown tickets. Files on others stay readable while the state cannot be written.
-            if view.nodes.values().any(|row| row.serves_https()) {
+            // Files stay readable while the state cannot be written, unless nodes may ask a replica that lacks the key.
+            let is_alone = self.base.engine.status().members.len() == 1;
+            let is_shown = view.nodes.values().any(|row| row.serves_https());
+            if is_shown && !(is_alone && operation == ChunkOperation::Read) {
                 return Err(error);
             }
             tracing::debug!(%error, "Cannot store the key for tickets");

@@ -241,7 +241,6 @@ impl Access {
         let index = self
             .change_named_row(token, NamedChange::Revoke, Some(fingerprint), &context)
             .await?;
-        self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value: () })
     }
 
@@ -269,7 +268,6 @@ impl Access {
         let index = self
             .change_named_row(revocation_row(&serial), change, None, &context)
             .await?;
-        self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value: () })
     }
 

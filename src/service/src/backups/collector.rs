@@ -17,7 +17,7 @@ use zephyrfs_core::units::Timestamp;
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::following::{BackupLabel, MAX_REPORTED};
 
-use super::sealed;
+use super::labels;
 
 const MAX_NODES: usize = 20_000;
 const MAX_ID_BYTES: usize = 4_096;
@@ -35,14 +35,16 @@ pub struct Collector {
 }
 
 /// A node that has called.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CallingNode {
     /// Time of the newest state that it claims to have seen.
     pub seen_at: Timestamp,
     /// Its backups that belong to the recovery key.
     pub backups: BTreeSet<BackupLabel>,
-    /// It has others too.
-    pub has_foreign_backups: bool,
+    /// Those after which its cluster has gone on without it.
+    pub outdated: BTreeSet<BackupLabel>,
+    /// The newest of the others, which anyone could have made up.
+    pub foreign: Option<BackupLabel>,
 }
 
 /// Anyone can call under the id of a node, so the address belongs to the identity of a caller.
@@ -73,6 +75,11 @@ impl Collector {
         }
     }
 
+    /// Returns the recovery key.
+    pub const fn key(&self) -> &EncryptionKey {
+        &self.key
+    }
+
     /// Returns the nodes that have called so far, by id.
     pub fn nodes(&self) -> BTreeMap<String, CallingNode> {
         self.nodes.lock().clone()
@@ -90,9 +97,10 @@ impl Collector {
             seen_time,
             part,
             content,
+            outdated,
         } = request;
         backups.truncate(MAX_REPORTED);
-        let authentic = sealed::authentic(&backups, &self.key);
+        let authentic = labels::authentic(&backups, &self.key);
         let mut nodes = self.nodes.lock();
         // Strangers cannot use up the room for nodes with backups.
         let room = if authentic.is_empty() {
@@ -104,23 +112,25 @@ impl Collector {
         if !has_room || !(1..=MAX_ID_BYTES).contains(&node_id.len()) || node_id.contains(char::is_control) {
             return wire::ReturnBackupResponse::default();
         }
-        let node = nodes.entry(node_id.clone()).or_insert_with(|| CallingNode {
-            seen_at: Timestamp::EPOCH,
-            backups: BTreeSet::new(),
-            has_foreign_backups: authentic.len() < backups.len(),
-        });
+        let node = nodes.entry(node_id.clone()).or_default();
         // Claims only accumulate, so that a stranger cannot withdraw those of a node.
         node.seen_at = node.seen_at.max(Timestamp::from_millis(seen_time));
         node.backups.extend(authentic.iter().cloned());
-        while node.backups.len() > MAX_REPORTED {
-            node.backups.pop_first();
+        node.outdated.extend(labels::authentic(&outdated, &self.key));
+        for labels in [&mut node.backups, &mut node.outdated] {
+            while labels.len() > MAX_REPORTED {
+                labels.pop_first();
+            }
         }
+        let offered = backups.iter().filter_map(|text| BackupLabel::parse(text));
+        let foreign = offered.filter(|label| !authentic.contains(label));
+        node.foreign = foreign.chain(node.foreign.take()).max();
         drop(nodes);
 
         let mut transfer = self.transfer.lock();
         let offered = transfer
             .as_mut()
-            .filter(|transfer| authentic.contains(&transfer.label));
+            .filter(|transfer| authentic.iter().any(|own| own.contains(&transfer.label)));
         let caller = Sender { node_id, ip };
         wire::ReturnBackupResponse {
             wanted: offered.and_then(|transfer| transfer.continue_with(&caller, part.as_ref(), &content)),
@@ -147,7 +157,7 @@ impl Collector {
             if let Some(error) = ended.error {
                 return Err(error);
             }
-            if ended.received == label.bytes && sealed::hash_of(file)? == label.hash {
+            if ended.received == label.bytes && labels::matches(file, label)? {
                 return Ok(true);
             }
             let Some(sender) = ended.sender else {

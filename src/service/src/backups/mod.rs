@@ -4,16 +4,19 @@
 //! A backup is a dump `NAME.dump` (see [`crate::dump_file`]) and its description `NAME.json`. The description is written
 //! last, after the dump was read back completely. So a dump without one is not verified.
 //!
-//! Storage nodes keep backups too: `sealed` is their format, `on_nodes` hands them out, and `collector` gets them back.
+//! Storage nodes keep backups too: `sealed`, `chain` and `labels` are their format, `on_nodes` hands them out, and `collector` gets them back.
 //! `rehearsal` lets a collector reach the nodes of a running cluster.
 
 mod bucket;
+pub mod chain;
 mod checksum;
 mod collector;
+mod completeness;
 mod connector;
 mod description;
 pub mod dump_file;
 mod error;
+pub mod labels;
 mod leftovers;
 mod location;
 mod metrics;
@@ -36,12 +39,12 @@ use crate::base::Base;
 use crate::repair::Repairer;
 
 pub use collector::{CallingNode, Collector};
+pub use completeness::Completeness;
 pub use description::Description;
 pub use error::BackupError;
 pub use location::Location;
 pub use metrics::BackupMetrics;
-pub(crate) use on_nodes::RecoveredBackup;
-pub use on_nodes::{NodeBackupSettings, NodeBackups};
+pub use on_nodes::{ChangesStream, NodeBackupSettings, NodeBackups, Superseded};
 pub use rehearsal::Rehearsal;
 pub use retention::{is_due, surplus};
 pub use schedule::{ScheduleSettings, ScheduledBackups};

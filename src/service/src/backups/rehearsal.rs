@@ -96,8 +96,10 @@ impl Rehearsal {
         context.scope.check(&offer.node_id)?;
         validate::at_most("node_id", "bytes", offer.node_id.len(), MAX_ID_BYTES)?;
         validate::at_most("content", "bytes", offer.content.len(), PART_BYTES as usize)?;
-        offer.backups.truncate(MAX_REPORTED);
-        offer.backups.retain(|label| BackupLabel::parse(label).is_some());
+        for labels in [&mut offer.backups, &mut offer.outdated] {
+            labels.truncate(MAX_REPORTED);
+            labels.retain(|label| BackupLabel::parse(label).is_some());
+        }
         offer
             .part
             .take_if(|part| BackupLabel::parse(&part.backup).is_none());

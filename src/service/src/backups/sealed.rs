@@ -1,4 +1,5 @@
-//! The format of backups on storage nodes. Only the recovery key reads or creates them.
+//! The format of a whole backup on storage nodes, which is also the base of a [chain](super::chain).
+//! Only the recovery key reads or creates them.
 //!
 //! 1. the 8 bytes `ZFSSEAL1`, and the id of the key as 16 hex digits;
 //! 2. frames of [`zephyrfs_cipher`]. Their content is one gzip stream: a [`Header`] as a line of JSON, and a [dump](super::dump_file).
@@ -7,18 +8,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Cursor, Read, Seek as _, Write};
+use std::io::{self, BufRead as _, BufReader, Cursor, Read, Write};
+use std::ops::Range;
 
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 use zephyrfs_cipher::{EncryptionKey, FRAME, TAG};
-use zephyrfs_core::Dumper;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Announcement, KeyRecord, MonitoringRecord, NamedRow, Policies, Row, TokenKind};
+use zephyrfs_core::row::{Announcement, NamedRow, Row};
 use zephyrfs_core::units::Timestamp;
-use zephyrfs_proto::following::BackupLabel;
+use zephyrfs_runtime::files::Section;
 
 use super::dump_file::{DumpEntry, DumpReadError, DumpReader};
 
@@ -47,8 +48,6 @@ pub struct Contents {
     pub nodes: BTreeSet<NodeId>,
     /// The announcements of the replicas, by name.
     pub replicas: BTreeMap<String, Announcement>,
-    /// Digest of everything that the nodes' inventories could not restore.
-    digest: u64,
 }
 
 /// Writes a sealed backup.
@@ -56,14 +55,19 @@ pub(super) struct Sealer<W: Write>(GzEncoder<Encryptor<W>>);
 
 impl<W: Write> Sealer<W> {
     /// Writes everything before the dump.
-    pub(super) fn begin(mut out: W, key: &EncryptionKey, header: &Header) -> io::Result<Self> {
+    pub(super) fn begin(
+        mut out: W,
+        key: &EncryptionKey,
+        header: &Header,
+        level: Compression,
+    ) -> io::Result<Self> {
         write!(out, "{MAGIC}{}", key.id())?;
         let encryptor = Encryptor {
             out,
             key: key.clone(),
             frame: Vec::new(),
         };
-        let mut compressed = GzEncoder::new(encryptor, Compression::default());
+        let mut compressed = GzEncoder::new(encryptor, level);
         writeln!(compressed, "{}", serde_json::to_string(header)?)?;
         Ok(Self(compressed))
     }
@@ -109,7 +113,7 @@ impl<W: Write> Write for Encryptor<W> {
 }
 
 struct Decryptor {
-    input: File,
+    input: Section,
     key: EncryptionKey,
     frame: Cursor<Vec<u8>>,
 }
@@ -118,7 +122,9 @@ impl Read for Decryptor {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.frame.fill_buf()?.is_empty() {
             let mut frame = Vec::new();
-            (&self.input).take((FRAME + TAG) as u64).read_to_end(&mut frame)?;
+            (&mut self.input)
+                .take((FRAME + TAG) as u64)
+                .read_to_end(&mut frame)?;
             self.key.decrypt(&mut frame).map_err(io::Error::other)?;
             self.frame = Cursor::new(frame);
         }
@@ -135,17 +141,37 @@ pub fn open(
     name: &str,
     key: &EncryptionKey,
 ) -> Result<(Header, DumpReader<Box<dyn Read>>), DumpReadError> {
-    let (header, dump) = read_header(file, key).map_err(|source| DumpReadError::Io {
-        name: name.to_owned(),
-        source,
-    })?;
+    let length = file.metadata().map_err(unreadable(name))?.len();
+    open_part(file, 0..length, name, key)
+}
+
+/// Like [`open`], for a backup in a part of a file.
+pub(super) fn open_part(
+    file: &File,
+    part: Range<u64>,
+    name: &str,
+    key: &EncryptionKey,
+) -> Result<(Header, DumpReader<Box<dyn Read>>), DumpReadError> {
+    let input = section(file, part).map_err(unreadable(name))?;
+    let (header, dump) = read_header(input, key).map_err(unreadable(name))?;
     Ok((header, DumpReader::begin(dump, name)?))
 }
 
-fn read_header(mut file: &File, key: &EncryptionKey) -> io::Result<(Header, Box<dyn Read>)> {
-    file.rewind()?;
+pub(super) fn section(file: &File, part: Range<u64>) -> io::Result<Section> {
+    Ok(Section::new(Box::new(file.try_clone()?), part))
+}
+
+pub(super) fn unreadable(name: &str) -> impl Fn(io::Error) -> DumpReadError {
+    move |source| DumpReadError::Io {
+        name: name.to_owned(),
+        source,
+    }
+}
+
+fn read_header(mut input: Section, key: &EncryptionKey) -> io::Result<(Header, Box<dyn Read>)> {
     let mut start = Vec::new();
-    file.take((MAGIC.len() + key.id().len()) as u64)
+    (&mut input)
+        .take((MAGIC.len() + key.id().len()) as u64)
         .read_to_end(&mut start)?;
     let Some(key_id) = start.strip_prefix(MAGIC.as_bytes()) else {
         return Err(io::Error::other(
@@ -160,7 +186,7 @@ fn read_header(mut file: &File, key: &EncryptionKey) -> io::Result<(Header, Box<
         )));
     }
     let decryptor = Decryptor {
-        input: file.try_clone()?,
+        input,
         key: key.clone(),
         frame: Cursor::default(),
     };
@@ -176,101 +202,23 @@ fn read_header(mut file: &File, key: &EncryptionKey) -> io::Result<(Header, Box<
 /// [`DumpReadError`].
 pub fn inspect(file: &File, name: &str, key: &EncryptionKey) -> Result<Contents, DumpReadError> {
     let (header, mut dump) = open(file, name, key)?;
-    let mut essential = Dumper::default();
-    let mut nodes = BTreeSet::new();
-    let mut replicas = BTreeMap::new();
-    while let DumpEntry::Row(row) = dump.next()? {
-        if is_essential(&row) {
-            essential.add(&row).map_err(|error| DumpReadError::Corrupt {
-                name: name.to_owned(),
-                problem: error.to_string(),
-            })?;
-        }
-        if let Row::Node(id, _) = row {
-            nodes.insert(id);
-        } else if let Row::Named(_, NamedRow::Announcement(row)) = row {
-            replicas.insert(row.replica, *row.announcement);
-        }
-    }
-    let files = essential.totals().files;
-    // The first backup with the timeline of these files is worth sending, although no row may have changed.
-    let timeline = if files > 0 && dump.timeline().is_some() {
-        " timeline"
-    } else {
-        ""
-    };
-    Ok(Contents {
-        files,
-        digest: short_digest(&format!("{} {}{timeline}", essential.digest(), header.settings)),
+    let mut contents = Contents {
         header,
-        nodes,
-        replicas,
-    })
-}
-
-/// Returns true if a change of the row is worth a new backup. The others change even in an idle cluster.
-fn is_essential(row: &Row) -> bool {
-    match row {
-        Row::Named(_, NamedRow::Token(token)) => !matches!(token.kind, TokenKind::TicketKey),
-        Row::Named(_, NamedRow::CertificateWarning(_)) => false,
-        Row::Named(_, NamedRow::Keys(row)) => !matches!(*row.record, KeyRecord::Note(_)),
-        Row::Named(_, NamedRow::Monitoring(row)) => {
-            matches!(
-                *row.record,
-                MonitoringRecord::Receiver(_) | MonitoringRecord::Mirror(_)
-            )
+        files: 0,
+        nodes: BTreeSet::new(),
+        replicas: BTreeMap::new(),
+    };
+    while let DumpEntry::Row(row) = dump.next()? {
+        match row {
+            Row::File(id, _) if id.is_current() => contents.files += 1,
+            Row::Node(id, _) => drop(contents.nodes.insert(id)),
+            Row::Named(_, NamedRow::Announcement(row)) => {
+                contents.replicas.insert(row.replica, *row.announcement);
+            }
+            _ => {}
         }
-        // The leader derives it from the size of the network.
-        Row::Policy(prefix, _) => prefix != Policies::SHARED_BUDGET,
-        row => matches!(row, Row::File(..) | Row::Named(..)),
     }
-}
-
-/// Returns the number that stands for a text, such as the id of a cluster, in a label.
-pub fn short_digest(text: &str) -> u64 {
-    BackupLabel::shorten(blake3::hash(text.as_bytes()).as_bytes()) as u64
-}
-
-/// Returns the hash of a file as a label has it.
-pub(super) fn hash_of(mut file: &File) -> io::Result<u128> {
-    file.rewind()?;
-    let hash = blake3::Hasher::new().update_reader(file)?.finalize();
-    Ok(BackupLabel::shorten(hash.as_bytes()))
-}
-
-/// Creates the label of a backup.
-pub(super) fn label(
-    file: &File,
-    contents: &Contents,
-    holders: u8,
-    key: &EncryptionKey,
-) -> io::Result<BackupLabel> {
-    let mut label = BackupLabel {
-        created_at_ms: contents.header.created_at.as_millis(),
-        cluster: short_digest(&contents.header.cluster_id),
-        holders,
-        bytes: file.metadata()?.len(),
-        hash: hash_of(file)?,
-        content: contents.digest,
-        tag: 0,
-    };
-    label.tag = tag_of(&label, key);
-    Ok(label)
-}
-
-fn tag_of(label: &BackupLabel, key: &EncryptionKey) -> u128 {
-    let untagged = BackupLabel {
-        tag: 0,
-        ..label.clone()
-    };
-    let seal = key.seal([(blake3::hash(untagged.to_string().as_bytes()).into(), 0)]);
-    BackupLabel::shorten(blake3::hash(seal.as_bytes()).as_bytes())
-}
-
-/// Returns those of a node's labels that were made with the key.
-pub(super) fn authentic(labels: &[String], key: &EncryptionKey) -> Vec<BackupLabel> {
-    let parsed = labels.iter().filter_map(|text| BackupLabel::parse(text));
-    parsed.filter(|label| label.tag == tag_of(label, key)).collect()
+    Ok(contents)
 }
 
 #[cfg(test)]
@@ -283,14 +231,15 @@ pub(super) mod tests {
     use zephyrfs_core::units::{AppliedIndex, Timestamp};
     use zephyrfs_proto::following::BackupLabel;
 
-    use super::{GzDecoder, Header, Sealer, authentic, inspect, label};
+    use super::{Compression, GzDecoder, Header, Sealer, inspect};
+    use crate::backups::labels::{authentic, signed};
     use crate::dump_file::DumpWriter;
 
     pub(in crate::backups) fn key() -> EncryptionKey {
         EncryptionKey::generate().unwrap().parse().unwrap()
     }
 
-    fn file_with(bytes: &[u8]) -> File {
+    pub(in crate::backups) fn file_with(bytes: &[u8]) -> File {
         let mut file = tempfile::tempfile().unwrap();
         file.write_all(bytes).unwrap();
         file
@@ -304,7 +253,7 @@ pub(super) mod tests {
             settings: String::new(),
         };
         let mut bytes = Vec::new();
-        let mut sealer = Sealer::begin(&mut bytes, key, &header).unwrap();
+        let mut sealer = Sealer::begin(&mut bytes, key, &header, Compression::default()).unwrap();
         let mut dump = DumpWriter::begin(sealer.dump(), "test").unwrap();
         for index in 0..rows {
             let mut noise = [0; 1_300];
@@ -321,7 +270,13 @@ pub(super) mod tests {
         let file = file_with(&bytes);
         let contents = inspect(&file, "test", key).unwrap();
         assert_eq!(contents.header, header);
-        (label(&file, &contents, 3, key).unwrap(), bytes)
+        let label = BackupLabel {
+            created_at_ms: 5,
+            bytes: bytes.len() as u64,
+            hash: BackupLabel::shorten(blake3::hash(&bytes).as_bytes()),
+            ..BackupLabel::default()
+        };
+        (signed(label, key), bytes)
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{sleep, timeout};
@@ -13,7 +13,7 @@ use zephyrfs_core::engine::{At, EngineError, Freshness};
 use zephyrfs_core::row::Timeline;
 use zephyrfs_core::units::{AppliedIndex, Timestamp};
 use zephyrfs_core::{EncodedRows, Engine, ReadSet};
-use zephyrfs_runtime::panics;
+use zephyrfs_runtime::panics::{self, Panicked};
 
 use super::Backups;
 use super::description::Description;
@@ -66,7 +66,7 @@ impl Backups {
         let began = self.base.now();
         let written = wait_until(context.deadline, self.write_backup(false)).await;
         if matches!(&written, Some(Ok(backup)) if !backup.value.is_stale) {
-            self.base.want_node_backups(context.deadline).await;
+            self.send_to_nodes(context.deadline).await;
             if let Err(error) = self.release_garbage(began).await {
                 warn!(%error, "Cannot record the backup; garbage waits for the next one");
             }
@@ -77,6 +77,15 @@ impl Backups {
                     .to_owned(),
             })
         })
+    }
+
+    /// Gives the storage nodes a change to confirm, or a whole backup if they do not follow changes.
+    async fn send_to_nodes(&self, deadline: Option<Instant>) {
+        if self.base.configured.node_backup_interval.is_some()
+            && let Err(error) = self.base.propose(UpdateCluster::WantBackup, None, deadline).await
+        {
+            warn!(%error, "Cannot pass the request for a backup on to the storage nodes");
+        }
     }
 
     /// Lets garbage stop waiting for a backup by hand, if that survives this machine.
@@ -315,7 +324,12 @@ pub(super) async fn timeline_of(
 pub(super) async fn in_thread<T: Send + 'static>(
     work: impl AsyncFnOnce() -> Result<T, WriteFailed> + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let ended = panics::blocking_async(work).await;
+    result_of_thread(panics::blocking_async(work).await)
+}
+
+pub(super) fn result_of_thread<T>(
+    ended: Result<Result<T, WriteFailed>, Panicked>,
+) -> Result<T, ServiceError> {
     let result = ended.map_err(|error| {
         error!(%error, "The backup thread panicked");
         ServiceError::Internal

@@ -165,17 +165,6 @@ impl Base {
         })
     }
 
-    /// Has the backups on nodes replaced soon. If that fails, they only wait for their next round.
-    pub(crate) async fn want_node_backups(&self, deadline: Option<Instant>) {
-        if self.configured.node_backup_interval.is_none() {
-            return;
-        }
-        let command = UpdateCluster::WantBackup;
-        if let Err(error) = self.propose(command, None, deadline).await {
-            tracing::warn!(%error, "Cannot ask for early backups on the nodes; they follow at their interval");
-        }
-    }
-
     /// Returns true if the state was recovered from a node, and no operator has decided about deletions since.
     pub(crate) async fn has_recovery_mark(&self) -> Result<bool, ServiceError> {
         let mark = self.named_row::<RecoveryRow>(RecoveryRow::ID.to_owned(), local(), None);

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use futures::{StreamExt as _, stream};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use zephyrfs_core::command::ReportOrder;
+use zephyrfs_core::command::{Confirmation, ReportOrder};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{At, Consistency, EngineError, Freshness};
 use zephyrfs_core::row::Fingerprint;
 use zephyrfs_core::units::{AppliedIndex, Millis};
 use zephyrfs_core::{Command, Context, Envelope, Idempotency, Proposal, ReadSet, Response, View, decide};
+use zephyrfs_runtime::clock;
 
 use super::commands::{TypedCommand, read_response};
 use super::deadline::{DEFAULT_TIMEOUT, has_passed, missed_before_write, run_before, time_left};
@@ -75,13 +76,17 @@ impl Base {
     ) -> Result<Vec<Result<At<C::Output>, ServiceError>>, ServiceError> {
         let untyped = |(command, idempotency): (C, _)| (command.into_command(), idempotency);
         let commands: Vec<_> = commands.into_iter().map(untyped).collect();
-        let deadline = Some(deadline);
+        let (end, deadline) = (deadline, Some(deadline));
         if has_passed(deadline) {
             return Err(missed_before_write());
         }
         if commands.iter().any(|(command, _)| command.adds_data()) {
             self.memory_pressure.wait_for_turn(time_left(deadline)).await?;
         }
+        let need = commands.iter().map(|(command, _)| command.confirmation()).max();
+        let need = need.unwrap_or(Confirmation::NotNeeded);
+        let expected = self.expect_confirmation(need, end).await;
+        expected.map_err(|error| translate(error, false))?;
         let permits = commands.iter().map(|_| self.admission.admit());
         let _permits = permits.collect::<Result<Vec<_>, _>>()?;
         let proposal = |(command, idempotency)| Proposal {
@@ -93,15 +98,20 @@ impl Base {
         let describe = |proposal: &Proposal| (proposal.command.name(), proposal.idempotency.is_some());
         let descriptions: Vec<_> = proposals.iter().map(describe).collect();
         let together = self.engine.execute_together(&proposals, time_left(deadline));
-        let results = if let Some(results) = together.await {
+        let results: Vec<_> = if let Some(results) = together.await {
             results
         } else {
             let execute = |proposal: Proposal| self.engine.execute(proposal, time_left(deadline));
             let executing = stream::iter(proposals).map(execute);
             executing.buffered(CONCURRENT_COMMANDS).boxed().collect().await
         };
+        let confirmed = match results.iter().filter_map(decided_at).max() {
+            Some(index) => self.await_confirmation(need, index, end).await,
+            None => Ok(()),
+        };
         let count = |((name, is_keyed), result): ((&str, bool), Result<At<Response>, EngineError>)| {
             self.commands.with_label_values(&[name, outcome(&result)]).inc();
+            let result = confirmed.clone().and(result);
             read_response::<C>(name, result.map_err(|error| translate(error, is_keyed))?)
         };
         Ok(descriptions.into_iter().zip(results).map(count).collect())
@@ -175,15 +185,20 @@ impl Base {
         idempotency: Option<Idempotency>,
         within: Duration,
     ) -> Result<At<Response>, EngineError> {
-        let name = command.name();
+        let (name, need) = (command.name(), command.confirmation());
+        let end = clock::now() + within;
+        self.expect_confirmation(need, end).await?;
         let proposal = Proposal {
             id: self.ids.request(),
             idempotency,
             command,
         };
         // The engine enforces the timeout, since only it knows whether the command had been sent by then.
-        let result = self.engine.execute(proposal, within).await;
+        let result = self.engine.execute(proposal, time_left(Some(end))).await;
         self.commands.with_label_values(&[name, outcome(&result)]).inc();
+        if let Some(index) = decided_at(&result) {
+            self.await_confirmation(need, index, end).await?;
+        }
         result
     }
 
@@ -264,6 +279,15 @@ impl Base {
         };
         let _: String = validate::id(&self.limits, "incarnation", order.incarnation.clone())?;
         Ok(Some(order.clone()))
+    }
+}
+
+/// Returns the index of the state on which a command was decided. A rejection, such as "not found" for a repeated deletion,
+/// tells the caller about that state too.
+const fn decided_at(result: &Result<At<Response>, EngineError>) -> Option<AppliedIndex> {
+    match result {
+        Ok(At { index, .. }) | Err(EngineError::Rejected { index, .. }) => Some(*index),
+        Err(_) => None,
     }
 }
 

@@ -3,6 +3,7 @@
 mod batch;
 mod cluster_state;
 pub(crate) mod commands;
+pub(crate) mod confirmations;
 mod deadline;
 mod engine;
 mod engine_error;
@@ -34,6 +35,7 @@ use zephyrfs_core::units::{Millis, Timestamp};
 
 use batch::FileSlots;
 use cluster_state::ClusterState;
+use confirmations::Confirmations;
 use engine::Admission;
 use memory_pressure::MemoryPressure;
 use searches::Searches;
@@ -70,6 +72,7 @@ pub(crate) struct Base {
     /// Settings of this replica. [`Self::settings`] returns those in effect.
     pub(crate) configured: Arc<Settings>,
     pub(crate) cluster_state: ClusterState,
+    pub(crate) confirmations: Confirmations,
     pub(crate) ids: IdSource,
     pub(crate) memory_pressure: MemoryPressure,
     /// All writes of files share these two limits.
@@ -93,6 +96,7 @@ impl Base {
             admission: Admission::new(limits.max_pending_writes),
             file_slots: FileSlots::new(limits.max_pending_writes),
             turns: Turns::default(),
+            confirmations: Confirmations::new(settings.node_backup_interval.is_some()),
             engine,
             limits,
             configured: Arc::new(settings),

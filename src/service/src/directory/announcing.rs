@@ -7,14 +7,13 @@ use zephyrfs_core::command::{ChangeNamedRow, NamedChange};
 use zephyrfs_core::directory::{Directory, host_of};
 use zephyrfs_core::engine::EngineStatus;
 use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::{Announcement, AnnouncementRow, NamedRow, NewRow};
+use zephyrfs_core::row::{Announcement, AnnouncementRow, NamedRow, NewRow, Predecessor};
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_tls::Certificates;
 use zephyrfs_tls::succession::{MAX_CERTIFICATES, has_successor, key_id};
 
 use super::{DirectoryKeeper, Known, message};
 use crate::access::Admission;
-use crate::backups::RecoveredBackup;
 use crate::base::ServiceError;
 
 /// The mark of a recovery and the announcements follow this id.
@@ -50,7 +49,7 @@ struct Notes {
     announced: BTreeMap<String, Announcement>,
     written_at: BTreeMap<String, Timestamp>,
     later_nodes: Vec<NodeId>,
-    recovered_from: Option<RecoveredBackup>,
+    recovered_from: Option<Predecessor>,
 }
 
 impl DirectoryKeeper {
@@ -119,11 +118,13 @@ impl DirectoryKeeper {
             conflict: own.as_ref().and_then(|own| describe_conflict(&directory, own)),
         });
         let responder = own.as_ref().map(|own| own.name.clone()).unwrap_or_default();
+        let is_kit_unconfirmed = self.is_kit_unconfirmed(&status).await?;
         let is_empty = self.base.engine.totals().value.files == 0;
         *self.known.write() = Arc::new(Known {
             message: message::describe(&directory, &status.cluster_id, is_empty, responder),
             later_nodes: notes.later_nodes.clone(),
             recovered_from: notes.recovered_from,
+            is_kit_unconfirmed,
             directory,
         });
 
@@ -143,11 +144,8 @@ impl DirectoryKeeper {
             for (_, row) in page {
                 match row {
                     NamedRow::Recovery(recovery) => {
+                        notes.recovered_from = Some(recovery.predecessor(recovery.backup_at));
                         notes.later_nodes = recovery.later_nodes;
-                        notes.recovered_from = Some(RecoveredBackup {
-                            cluster: recovery.lost_cluster,
-                            created_at: recovery.backup_at,
-                        });
                     }
                     NamedRow::Announcement(row) => {
                         notes.written_at.insert(row.replica.clone(), row.created_at);

@@ -3,6 +3,7 @@
 //! Each replica knows only its own configuration, so it announces that through the state, and reads the announcements of the others.
 
 mod announcing;
+mod kit;
 mod message;
 mod reports;
 
@@ -12,11 +13,11 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use zephyrfs_core::directory::{Directory, NodeBehind};
 use zephyrfs_core::id::NodeId;
+use zephyrfs_core::row::Predecessor;
 use zephyrfs_proto::coordinator as wire;
 
 use crate::access::Access;
 use crate::backups::NodeBackups;
-use crate::backups::RecoveredBackup;
 use crate::base::{Base, ServiceError};
 use crate::placement::Placer;
 
@@ -42,8 +43,10 @@ pub(crate) struct Known {
     pub(crate) directory: Directory,
     /// Nodes that called during a recovery, but were not in its backup.
     pub(crate) later_nodes: Vec<NodeId>,
-    /// The backup of that recovery.
-    recovered_from: Option<RecoveredBackup>,
+    /// The lost cluster, by the mark of that recovery. From data version 18 on, the row of the cluster has it.
+    recovered_from: Option<Predecessor>,
+    /// The operator has not entered a copy of the current recovery key or kit.
+    pub(crate) is_kit_unconfirmed: bool,
     /// Its version is empty while nodes have nothing to learn or to report.
     message: wire::Directory,
 }
@@ -55,6 +58,8 @@ pub struct News {
     pub version: String,
     /// The node should ask for a backup.
     pub is_backup_due: bool,
+    /// The node should call for changes.
+    pub must_follow: bool,
 }
 
 impl DirectoryKeeper {
@@ -112,6 +117,7 @@ impl DirectoryKeeper {
         (!version.is_empty()).then(|| News {
             version,
             is_backup_due: self.backups.is_due(node),
+            must_follow: self.backups.needs_call_from(node),
         })
     }
 

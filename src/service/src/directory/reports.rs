@@ -58,6 +58,10 @@ impl DirectoryKeeper {
             return Err(ServiceError::Rejected { rejection, index });
         };
         let review = self.backups.review(&node, row, &backups);
+        let cluster = self.base.cluster_state.get();
+        let lost = cluster
+            .and_then(|row| row.predecessor)
+            .or(self.known().recovered_from);
         let knowledge = Knowledge {
             replicas,
             authorities,
@@ -66,15 +70,17 @@ impl DirectoryKeeper {
                 .and_then(|own| self.issuer_of(own))
                 .unwrap_or_default(),
             backup: review.kept,
-            newer_backup_of: self
-                .known()
-                .recovered_from
-                .filter(|recovered| self.backups.has_newer(&backups, *recovered))
-                .map(|recovered| recovered.cluster),
+            newer_backup_of: lost
+                .filter(|lost| self.backups.has_newer(&backups, *lost))
+                .map(|lost| lost.cluster),
         };
         let return_backups = self.backups.wants_back(node.as_str());
         if row.knowledge.as_deref() != Some(&knowledge) {
-            let command = RecordKnowledge { node, knowledge };
+            let command = RecordKnowledge {
+                node,
+                knowledge,
+                only_backup: false,
+            };
             self.base.propose(command, None, context.deadline).await?;
         }
         Ok(wire::ReportKnowledgeResponse {

@@ -46,6 +46,7 @@ impl Health {
             .map(|statistics| statistics.backups)
             .unwrap_or_default();
         let known = self.directory.known();
+        let progress = self.directory.backups.progress();
         let is_only_replica = status.engine != "postgres" && status.members.len() <= 1;
         let now = self.base.now();
         diagnose(&Facts {
@@ -75,7 +76,11 @@ impl Health {
                 on_nodes: self.directory.backups.schedule(),
                 has_external_database: status.engine == "postgres",
                 held_chunks: statistics.map_or(0, |statistics| statistics.chunks_awaiting_backup),
+                changed_at: progress.changed_at,
+                unconfirmed: progress.unconfirmed,
+                is_key_unconfirmed: known.is_kit_unconfirmed,
             },
+            backups_complete_until: &progress.complete_until,
             directory: &known.directory.with_members(&status.members),
             keys: &self.keys.facts(),
             later_nodes: &known.later_nodes,

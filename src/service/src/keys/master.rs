@@ -91,7 +91,6 @@ impl Keys {
             Err(ServiceError::Rejected { .. }) => return Ok(()),
             Err(error) => return Err(error),
         }
-        self.base.want_node_backups(deadline).await;
         Ok(())
     }
 

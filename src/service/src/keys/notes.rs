@@ -39,7 +39,9 @@ impl Keys {
                 KeyRecord::Note(KeyNote::Locked(replica)) => {
                     notes.locked.insert(replica, row.written_at);
                 }
-                KeyRecord::Folder(_) | KeyRecord::Note(KeyNote::Watching | KeyNote::OldCaller(_)) => {}
+                KeyRecord::Folder(_)
+                | KeyRecord::Saved(_)
+                | KeyRecord::Note(KeyNote::Watching | KeyNote::OldCaller(_)) => {}
             }
         }
         Ok(notes)

@@ -121,7 +121,6 @@ impl Monitoring {
         let index = self
             .write(format!("{START}{}", stored.id), record, &context)
             .await?;
-        self.base.want_node_backups(context.deadline).await;
         Ok(At {
             index,
             value: stored.into_record(),
@@ -148,7 +147,6 @@ impl Monitoring {
     pub async fn remove_receiver(&self, id: &str, context: RequestContext) -> Result<At<()>, ServiceError> {
         let stored = self.receiver(id, &context).await?.value;
         let index = self.delete(format!("{START}{}", stored.id), &context).await?;
-        self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value: () })
     }
 

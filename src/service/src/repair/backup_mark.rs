@@ -3,6 +3,7 @@
 use zephyrfs_core::NodeMap;
 use zephyrfs_core::command::UpdateCluster;
 use zephyrfs_core::repair::{BackupPlaces, ScheduledPlace};
+use zephyrfs_core::row::ClusterRow;
 
 use super::{BackupSchedule, Repairer};
 use crate::base::ServiceError;
@@ -19,11 +20,12 @@ impl BackupSchedule {
 }
 
 impl Repairer {
-    /// Brings [`ClusterRow::backed_up_at`](zephyrfs_core::row::ClusterRow::backed_up_at) up to date.
+    /// Brings [`ClusterRow::backed_up_at`] up to date.
     pub(super) async fn follow_backups(&self, nodes: &NodeMap) -> Result<(), ServiceError> {
         let Some(cluster) = self.base.cluster_state.get() else {
             return Ok(());
         };
+        self.hold_for_newer_backup(&cluster, nodes).await?;
         let places = BackupPlaces {
             on_nodes: self.base.configured.node_backup_interval.is_some(),
             scheduled: self.findings.backups().place(),
@@ -37,14 +39,14 @@ impl Repairer {
         Ok(())
     }
 
-    /// Asks for early backups on the nodes if their interval would defeat a short `gc_grace`. Otherwise, volunteers are spared the traffic.
-    pub(super) async fn hasten_backups(&self) {
-        let grace = self.base.settings().gc_grace;
-        let interval = self.base.configured.node_backup_interval;
-        let cluster = self.base.cluster_state.get();
-        let is_served = cluster.is_some_and(|row| Some(row.backup_wanted_at) <= row.backed_up_at);
-        if is_served && interval.is_some_and(|interval| grace < interval) {
-            self.base.want_node_backups(None).await;
+    /// Puts deletions on hold after a recovery that seemed complete, if a node turns up with a later change.
+    async fn hold_for_newer_backup(&self, cluster: &ClusterRow, nodes: &NodeMap) -> Result<(), ServiceError> {
+        if !cluster.is_on_hold
+            && cluster.is_recovery_undecided()
+            && nodes.nodes().any(|node| node.row.newer_backup_of().is_some())
+        {
+            self.base.update_cluster_state(UpdateCluster::Hold).await?;
         }
+        Ok(())
     }
 }

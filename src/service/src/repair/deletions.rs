@@ -89,9 +89,6 @@ impl Repairer {
             if !schedule.advance(next, clock::now()) {
                 self.findings.set_waiting_deletions(unknown.found.copies);
                 self.findings.set_awaiting_backup(unknown.awaiting_backup);
-                if unknown.awaiting_backup > 0 {
-                    self.hasten_backups().await;
-                }
                 return Ok(());
             }
             tokio::task::yield_now().await;

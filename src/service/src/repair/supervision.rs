@@ -31,7 +31,7 @@ impl Repairer {
         }
         let Some(row) = row else { return Ok(()) };
         if row.was_restored {
-            // A dump has no row for the cluster, so a recovery leaves a mark among the named rows.
+            // A dump has no row for the cluster, so a recovery leaves a mark among the named rows. That of a complete one is gone by now.
             if !row.is_on_hold && self.base.has_recovery_mark().await? {
                 self.base.update_cluster_state(UpdateCluster::Hold).await?;
             }

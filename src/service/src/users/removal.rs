@@ -63,7 +63,6 @@ impl Users {
         if value.is_complete {
             index = self.access.change_user(&user, UserStep::Forget, &context).await?;
         }
-        self.base.want_node_backups(context.deadline).await;
         Ok(At { index, value })
     }
 

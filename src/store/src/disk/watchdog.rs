@@ -213,6 +213,10 @@ impl OpenFile for Watched<Box<dyn OpenFile>> {
         self.run(|file| file.write_all_at(content, offset))
     }
 
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        self.run(|file| file.set_len(length))
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.watchdog
             .run(self.written.load(Ordering::Relaxed) / BYTES_PER_TICK, || {

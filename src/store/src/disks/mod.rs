@@ -28,6 +28,7 @@ use crate::disk::{
 /// The disks of the node.
 #[derive(Debug)]
 pub(crate) struct Disks {
+    files: Arc<dyn FileSystem>,
     directories: Vec<Arc<Directory>>,
     /// One for each directory.
     batches: Vec<Arc<Batches<ReceivedChunk>>>,
@@ -96,6 +97,7 @@ impl Disks {
         random: Random,
     ) -> Result<Arc<Self>, DiskError> {
         let disks = Arc::new(Self {
+            files: Arc::clone(files),
             placing: parking_lot::RwLock::default(),
             hangs: watch::Sender::default(),
             directories: roots
@@ -523,6 +525,11 @@ impl Disks {
         self.directories
             .iter()
             .map(|directory| (directory.volume.root(), directory.is_usable()))
+    }
+
+    /// Returns the file systems, for files beside the chunks.
+    pub(crate) fn files(&self) -> &dyn FileSystem {
+        &*self.files
     }
 
     fn reserve(&self, bytes: u64, max_size: u64) -> Result<(), DiskError> {

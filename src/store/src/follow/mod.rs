@@ -4,6 +4,7 @@
 
 mod addresses;
 mod backups;
+mod changes;
 mod release;
 mod shelf;
 
@@ -29,7 +30,7 @@ use crate::join::Lessons;
 use crate::node::{ChunkError, News, Node};
 use addresses::{GrpcProber, url_of};
 pub(crate) use addresses::{address_book, connect};
-use backups::Backups;
+use backups::{Backups, texts};
 
 /// Limits of the pause between searches for a replica, while no heartbeat is accepted.
 const MIN_SEARCH_PAUSE: Duration = Duration::from_secs(2);
@@ -67,6 +68,24 @@ impl FollowError {
 fn usable_roots(disks: &Disks) -> Vec<PathBuf> {
     let usable = disks.states().filter(|(_, is_usable)| *is_usable);
     usable.map(|(root, _)| root.to_owned()).collect()
+}
+
+/// Keeps the backups of a node that has no addresses or certificates to learn, for ever.
+pub(crate) async fn keep_only_backups(node: Arc<Node>) {
+    let backups = Backups::new(Arc::clone(&node));
+    let look_for_recovery = async {
+        let mut news = node.news();
+        loop {
+            if timeout(node.heartbeat_interval() * 2, news.changed())
+                .await
+                .is_err()
+                && let Err(error) = backups.give_back(&node.links()).await
+            {
+                tracing::debug!(%error, "No recovery answers");
+            }
+        }
+    };
+    tokio::join!(biased; backups.keep(), backups.follow_changes(), look_for_recovery);
 }
 
 /// Keeps the node's connections and its backups up to date.
@@ -119,6 +138,7 @@ impl Follower {
         let node = Arc::clone(&self.node);
         tokio::join!(
             Box::pin(backups.keep()),
+            Box::pin(backups.follow_changes()),
             Box::pin(self.follow(&backups)),
             Box::pin(release::warn_while_too_old(&node))
         );
@@ -193,8 +213,10 @@ impl Follower {
         } else if prober.was_refused() {
             // A restored cluster may still have the invitation.
             self.lessons.must_renew.store(true, Ordering::Relaxed);
+            let shown = backups.show(&self.links.get()).await;
             // Refusals count against the node's address, which others may share.
             sleep(MAX_SEARCH_PAUSE).await;
+            shown?;
         }
         Ok(())
     }
@@ -250,9 +272,19 @@ impl Follower {
                 .map(|ca| key_id(ca))
                 .collect(),
             certificates: certificates.map(Certificates::chain).unwrap_or_default(),
-            backups: labels,
+            backups: texts(&labels),
         };
-        let report = Some((news.registration, request.clone()));
+        // The replica knows of each append already.
+        let files = labels.iter().map(|label| {
+            label
+                .chain
+                .map_or_else(|| label.to_string(), |chain| chain.base.to_string())
+        });
+        let without_appends = wire::ReportKnowledgeRequest {
+            backups: files.collect(),
+            ..request.clone()
+        };
+        let report = Some((news.registration, without_appends));
         let needs_offer = news.is_backup_due && backups.is_idle();
         if report == self.reported && !needs_offer {
             return Ok(());

@@ -16,7 +16,9 @@ use zephyrfs_agent::{self as agent, Agent, Heartbeat, Storage as _, send_invento
 use zephyrfs_proto::capability::{self, DiskFault};
 use zephyrfs_proto::coordinator as wire;
 use zephyrfs_proto::coordinator::connectivity::Check;
-use zephyrfs_proto::following::{BACKUP_DUE_METADATA, DIRECTORY_METADATA, SEEN_IP_METADATA};
+use zephyrfs_proto::following::{
+    BACKUP_DUE_METADATA, DIRECTORY_METADATA, FOLLOW_CHANGES_METADATA, SEEN_IP_METADATA,
+};
 use zephyrfs_proto::task::Task;
 use zephyrfs_runtime::Throttle;
 use zephyrfs_runtime::panics::{blocking, supervise};
@@ -124,6 +126,8 @@ pub(crate) struct News {
     pub(crate) seen_ip: Option<String>,
     /// The node should ask for a backup.
     pub(crate) is_backup_due: bool,
+    /// The node should call for changes.
+    pub(crate) must_follow: bool,
     /// Number of the current registration. The coordinator may have lost what was reported before it.
     pub(crate) registration: u64,
 }
@@ -481,6 +485,7 @@ async fn send_heartbeat(
                 directory: text(DIRECTORY_METADATA),
                 seen_ip: text(SEEN_IP_METADATA),
                 is_backup_due: metadata.contains_key(BACKUP_DUE_METADATA),
+                must_follow: metadata.contains_key(FOLLOW_CHANGES_METADATA),
                 registration,
             });
         }

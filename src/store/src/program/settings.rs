@@ -94,6 +94,7 @@ fn capabilities(args: &Args) -> HashMap<String, String> {
         (capability::RELEASE, Some(env!("CARGO_PKG_VERSION").to_owned())),
         (capability::CHUNKS_HTTP, Some("1".to_owned())),
         (capability::FOLLOWS, Some("1".to_owned())),
+        (capability::FOLLOWS_CHANGES, Some("1".to_owned())),
         (capability::TICKETS, Some("1".to_owned())),
         (capability::TICKET_SIZES, Some("1".to_owned())),
         (capability::TICKET_TREES, Some("1".to_owned())),

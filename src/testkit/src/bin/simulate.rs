@@ -8,7 +8,7 @@ use std::thread;
 
 use clap::Parser;
 use tracing_subscriber::EnvFilter;
-use zephyrfs_testkit::simulation::{EVENTS, shrink, simulate};
+use zephyrfs_testkit::simulation::{EVENTS, loss, shrink, simulate};
 use zephyrfs_testkit::story::{Kind, Plan, hash};
 
 /// Plays random stories in a simulated storage network, and prints those that fail. RUST_LOG shows the logs of all programs
@@ -30,6 +30,9 @@ struct Arguments {
     /// Fill the network in each story, instead of in every fourth
     #[arg(long)]
     full: bool,
+    /// Play stories of another kind, in which the only replica is destroyed and recovered
+    #[arg(long, conflicts_with_all = ["all", "only", "full", "shrink", "digest"])]
+    loss: bool,
     /// Leave out the events that a failure does not need, and print the story
     #[arg(long)]
     shrink: bool,
@@ -41,6 +44,17 @@ struct Arguments {
 impl Arguments {
     /// Returns false if the story fails.
     fn play(&self, seed: u64) -> bool {
+        let log = tracing_subscriber::fmt()
+            .with_env_filter(EnvFilter::builder().from_env_lossy())
+            .without_time()
+            .finish();
+        if self.loss {
+            let outcome = tracing::subscriber::with_default(log, || loss::play(seed, None));
+            if self.count == 1 || outcome.is_err() {
+                println!("seed {seed}: {outcome:?}");
+            }
+            return outcome.is_ok();
+        }
         let kinds = match (self.all, &self.only[..]) {
             (true, _) | (false, []) => Kind::all(),
             (false, only) => only.to_vec(),
@@ -52,10 +66,6 @@ impl Arguments {
         {
             plan = shrink(plan, &finding);
         }
-        let log = tracing_subscriber::fmt()
-            .with_env_filter(EnvFilter::builder().from_env_lossy())
-            .without_time()
-            .finish();
         let (report, commands) = tracing::subscriber::with_default(log, || simulate(&plan));
         if self.digest {
             println!("seed {seed}: {}", hash(format!("{commands:?}").as_bytes()));

@@ -408,6 +408,7 @@ fn update_cluster() -> impl Strategy<Value = Action> {
         1 => Just(UpdateCluster::UpgradedWithoutBackup),
         1 => Just(UpdateCluster::OutageEnded),
         1 => Just(UpdateCluster::WantBackup),
+        2 => Just(UpdateCluster::ChooseHolders(vec![zephyrfs_core::row::Holder { node: "holder".into(), since: until, is_awaited: true }])),
         1 => proptest::option::of(Just(until)).prop_map(UpdateCluster::BackedUp),
         1 => Just(UpdateCluster::DeleteWaiting { until }),
         1 => any::<bool>().prop_map(UpdateCluster::PauseRepair),

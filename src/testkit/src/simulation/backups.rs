@@ -9,7 +9,7 @@ use zephyrfs_core::model::Model;
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_service::{BackupSchedule, Service};
 
-use super::engine::{REPLICAS, Shared};
+use super::engine::Shared;
 
 /// What a recovery from a backup would need.
 #[derive(Debug, Clone)]
@@ -46,7 +46,7 @@ pub(super) async fn schedule(service: &Service, shared: &Mutex<Shared>, replica:
 
 /// Returns the time of the newest backup, and whether backups fail.
 fn write(shared: &mut Shared, replica: u64) -> (Option<Timestamp>, bool) {
-    if shared.term % REPLICAS == replica && !shared.backups_fail {
+    if shared.term % shared.replicas() == replica && !shared.backups_fail {
         shared.backup = Some(Backup::of(&shared.stored.model));
     }
     (

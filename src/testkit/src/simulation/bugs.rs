@@ -23,6 +23,10 @@ pub enum Bug {
     KeepsSurplus,
     /// The space that a node has freed still counts as used.
     OverlooksFreedSpace,
+    /// The only replica acknowledges changes before a node has them.
+    AcknowledgesAtOnce,
+    /// The nodes do not learn which rows were deleted.
+    ForgetsDeletions,
 }
 
 impl Bug {

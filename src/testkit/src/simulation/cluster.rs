@@ -1,26 +1,27 @@
 //! Replicas of the coordinator: the real APIs, service and jobs on the engine in memory.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use parking_lot::Mutex;
 use rand::RngExt as _;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use zephyrfs_api::auth::{AuthMode, Gate, TrustedProxies};
 use zephyrfs_api::grpc;
 use zephyrfs_api::health::{HealthChecks, Lifecycle, Watchdog};
 use zephyrfs_api::metrics::Metrics;
 use zephyrfs_api::rest::{Rest, RestOptions};
-use zephyrfs_client::Client;
+use zephyrfs_client::{Client, EncryptionKey};
 use zephyrfs_core::Engine;
 use zephyrfs_runtime::Random;
-use zephyrfs_service::backups::Location;
+use zephyrfs_service::backups::{BackupSettings, Collector, Location, NodeBackupSettings};
 use zephyrfs_service::jobs::Jobs;
 use zephyrfs_service::{IdSource, Limits, Service, Settings};
 
 use super::backups;
-use super::engine::{MemoryEngine, REPLICAS, Shared};
+use super::engine::{MemoryEngine, Shared};
 use super::network::{Network, Process};
 use crate::story::{BACKUP_INTERVAL, CHUNK};
 
@@ -29,6 +30,8 @@ pub(super) struct Cluster {
     pub(super) policy: Settings,
     pub(super) auth: AuthMode,
     pub(super) has_backups: bool,
+    /// With a key, the nodes keep backups.
+    pub(super) recovery_key: Option<EncryptionKey>,
     pub(super) shared: Arc<Mutex<Shared>>,
     pub(super) replicas: Vec<Process>,
     network: Arc<Network>,
@@ -46,6 +49,7 @@ impl Cluster {
             policy,
             auth: AuthMode::Off,
             has_backups: false,
+            recovery_key: None,
             shared: Arc::new(Mutex::new(shared)),
             replicas: Vec::new(),
             network: Arc::clone(network),
@@ -56,9 +60,10 @@ impl Cluster {
 
     /// Returns the URLs of the replicas, beginning with a random one.
     pub(super) fn urls(&self) -> Vec<String> {
-        let first = self.random.draw(|random| random.random_range(0..REPLICAS));
-        (first..first + REPLICAS)
-            .map(|replica| format!("http://{}{}", self.name, replica % REPLICAS))
+        let replicas = self.shared.lock().replicas();
+        let first = self.random.draw(|random| random.random_range(0..replicas));
+        (first..first + replicas)
+            .map(|replica| format!("http://{}{}", self.name, replica % replicas))
             .collect()
     }
 
@@ -70,7 +75,19 @@ impl Cluster {
     pub(super) fn start(&mut self) {
         self.shared.lock().term += 1;
         self.shared.lock().settings = self.policy.settings_text();
-        self.replicas = (0..REPLICAS).map(|replica| self.start_replica(replica)).collect();
+        let replicas = self.shared.lock().replicas();
+        self.replicas = (0..replicas).map(|replica| self.start_replica(replica)).collect();
+    }
+
+    /// Starts a recovery at the address of the first replica.
+    pub(super) fn start_recovery(&self, collector: &Arc<Collector>) -> Process {
+        let collector = Arc::clone(collector);
+        let answer = move |request: axum::extract::Request| {
+            grpc::answer_in_recovery(Arc::clone(&collector), request.map(tonic::body::Body::new))
+        };
+        let routes = Router::new().fallback_service(tower::service_fn(answer));
+        self.network
+            .run(&format!("{}0", self.name), routes, std::future::pending())
     }
 
     pub(super) fn engine(&self, replica: u64) -> MemoryEngine {
@@ -95,7 +112,13 @@ impl Cluster {
                 ..Limits::default()
             },
             self.policy.clone(),
-            Location::Directory("unused".into()),
+            BackupSettings {
+                on_nodes: self.recovery_key.clone().map(|key| NodeBackupSettings {
+                    key,
+                    scratch: std::env::temp_dir(),
+                }),
+                ..Location::Directory("unused".into()).into()
+            },
             ids,
             metrics.commands(),
         ));
@@ -125,6 +148,7 @@ impl Cluster {
             .fallback_service(rest.into_router());
         let shared = Arc::clone(&self.shared);
         let has_backups = self.has_backups;
+        let has_node_backups = self.recovery_key.is_some();
         let interval = self.policy.heartbeat_interval * BACKUP_INTERVAL;
         self.network
             .run(&format!("{}{replica}", self.name), routes, async move {
@@ -134,10 +158,21 @@ impl Cluster {
                 tokio::select! {
                     biased;
                     () = backups::schedule(&service, &shared, replica, interval), if has_backups => {}
+                    () = tend_node_backups(&service), if has_node_backups => {}
                     () = service.nodes.flush_heartbeats_until(stop) => {}
                 }
             })
     }
+}
+
+async fn tend_node_backups(service: &Service) {
+    let follow_directory = async {
+        loop {
+            service.directory.refresh().await.unwrap();
+            sleep(Duration::from_secs(1)).await;
+        }
+    };
+    tokio::join!(biased; service.node_backups.run(), follow_directory);
 }
 
 /// Returns an id in the form that real engines generate.

@@ -1,6 +1,7 @@
 //! An engine in memory. Its replicas share one state, so it behaves like correct consensus without lag.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
+use zephyrfs_core::changed_rows::{ChangeMark, ChangedRows, RowCollector, RowKey, keys_to_log};
 use zephyrfs_core::command::ExpireNodes;
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{
@@ -43,6 +45,22 @@ pub(super) struct Stored {
     /// All changes after `discarded_through`.
     events: VecDeque<Arc<EventGroup>>,
     discarded_through: AppliedIndex,
+    /// The log of changed rows, if the cluster has one.
+    changed_keys: Vec<(ChangeMark, Vec<RowKey>)>,
+}
+
+impl Stored {
+    /// Returns the state of a new cluster that begins with these rows.
+    pub(super) fn imported(model: Model) -> Self {
+        Self {
+            model,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn last_change(&self) -> Option<ChangeMark> {
+        self.changed_keys.last().map(|(mark, _)| *mark)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -59,14 +77,19 @@ pub(super) struct Shared {
     /// The newest backup that would survive the replicas.
     pub(super) backup: Option<Backup>,
     pub(super) backups_fail: bool,
+    /// There is one replica, and its nodes keep backups.
+    pub(super) is_alone: bool,
     pub(super) bug: Option<Bug>,
     registry_version: u64,
     report: Option<(u64, Arc<[u8]>)>,
     clock: ClusterClock,
 }
 
-/// Number of replicas.
-pub(super) const REPLICAS: u64 = 2;
+impl Shared {
+    pub(super) const fn replicas(&self) -> u64 {
+        if self.is_alone { 1 } else { 2 }
+    }
+}
 
 pub(super) struct MemoryEngine {
     pub(super) shared: Arc<Mutex<Shared>>,
@@ -92,6 +115,7 @@ impl MemoryEngine {
             stored,
             registry_version,
             bug,
+            is_alone,
             ..
         } = &mut *self.shared.lock();
         if let Some(bug) = bug {
@@ -101,7 +125,15 @@ impl MemoryEngine {
             AppliedIndex::new(stored.log.len() as u64 + 1),
             stored.model.nodes().clone(),
         );
+        let mut keys = Vec::new();
+        if *is_alone && let Ok(effects) = stored.model.decide(&envelope, index) {
+            keys = keys_to_log(&effects.mutations, &stored.model.view(&envelope.proposal.reads()));
+        }
         let result = stored.model.apply(&envelope, index);
+        if !keys.is_empty() {
+            let at = stored.model.now();
+            stored.changed_keys.push((ChangeMark { at, index }, keys));
+        }
         tracing::trace!(command = ?envelope.proposal.command, ?result);
         for change in stored.model.changes() {
             tracing::debug!(command = envelope.proposal.command.name(), ?change);
@@ -309,8 +341,9 @@ impl Engine for MemoryEngine {
         let shared = self.shared.lock();
         let (applied, leader) = (
             AppliedIndex::new(shared.stored.log.len() as u64),
-            shared.term % REPLICAS,
+            shared.term % shared.replicas(),
         );
+        let imagined = u64::from(shared.bug == Some(Bug::AcknowledgesAtOnce));
         let member = |number: u64| Member {
             name: number.to_string(),
             raft_id: number,
@@ -330,7 +363,7 @@ impl Engine for MemoryEngine {
             term: shared.term,
             committed: applied,
             applied,
-            members: (0..REPLICAS).map(member).collect(),
+            members: (0..shared.replicas() + imagined).map(member).collect(),
             comparison: shared.is_disputed.then(|| zephyrfs_core::engine::Comparison {
                 summary: "simulated dispute".to_owned(),
                 is_disputed: true,
@@ -359,12 +392,36 @@ impl Engine for MemoryEngine {
 
     async fn change_cluster(&self, _: ClusterChange, _: Duration) -> Result<String, ClusterError> {
         Err(ClusterError::Refused {
-            reason: not_simulated().to_string(),
+            reason: "the simulation has no membership changes".to_owned(),
         })
     }
 
     async fn storage(&self) -> Result<StorageReport, EngineError> {
-        Err(not_simulated())
+        Ok(StorageReport {
+            bytes_on_disk: Vec::new(),
+            rows: Vec::new(),
+        })
+    }
+
+    async fn last_change(&self) -> Result<Option<ChangeMark>, EngineError> {
+        Ok(self.shared.lock().stored.last_change())
+    }
+
+    async fn changed_rows(&self, after: ChangeMark) -> Result<Option<ChangedRows>, EngineError> {
+        let Shared { stored, bug, .. } = &*self.shared.lock();
+        let start = stored.changed_keys.iter().position(|(mark, _)| *mark == after);
+        let (Some(start), Some(through)) = (start, stored.last_change()) else {
+            return Ok(None);
+        };
+        let keys = stored.changed_keys[start + 1..]
+            .iter()
+            .flat_map(|(_, keys)| keys.clone());
+        let load = |reads: &ReadSet| Ok::<_, Infallible>(stored.model.view(reads));
+        let Ok(mut changed) = RowCollector::new(keys.collect(), through).run(load);
+        if let (Some(Bug::ForgetsDeletions), Some(changed)) = (bug, &mut changed) {
+            changed.deleted.clear();
+        }
+        Ok(changed)
     }
 
     async fn dump(
@@ -381,11 +438,5 @@ impl Engine for MemoryEngine {
         let (shared, uptime) = (&mut *self.shared.lock(), Millis::from(self.began.elapsed()));
         let clock = Timestamp::from_millis(START.saturating_add_signed(shared.clock_error)).plus(uptime);
         shared.clock.read(uptime, shared.stored.model.now(), Some(clock))
-    }
-}
-
-fn not_simulated() -> EngineError {
-    EngineError::Unsupported {
-        reason: "the simulation has no membership changes or storage statistics".to_owned(),
     }
 }

@@ -6,6 +6,7 @@ mod bugs;
 mod cluster;
 mod engine;
 mod foreign;
+pub mod loss;
 mod network;
 mod world;
 

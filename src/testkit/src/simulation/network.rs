@@ -282,7 +282,7 @@ impl Link {
                 link.network.sleep_up_to(8_000).await;
             }
             let (head, body) = request.into_parts();
-            let is_stream = is_inventory(head.uri.path());
+            let is_stream = is_inventory(head.uri.path()) || head.uri.path().ends_with("/FollowChanges");
             link.network.count(&link.from, head.uri.to_string().len());
             let body = link.network.counted(&link.from, &head.headers, body);
             let response = if let Some(answer) = link.network.forward_challenge(&host, &head).await {
@@ -315,7 +315,7 @@ impl Link {
         })
     }
 
-    /// Passes on the answers to an inventory. Producing them is the work of the host, so it ends with that program.
+    /// Passes on a stream of answers. Producing them is the work of the host, so it ends with that program.
     fn answers(self, body: Body, host: String, killed: CancellationToken) -> Body {
         let state = (BodyStream::new(body), self, host, killed);
         let frames = stream::unfold(state, async |(mut body, link, host, killed)| {

@@ -12,9 +12,10 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 use tracing::Instrument as _;
 use zephyrfs_api::auth::AuthMode;
-use zephyrfs_client::{Client, Files, NodeClient, PutOptions, StoreOptions};
+use zephyrfs_client::{Client, EncryptionKey, Files, NodeClient, PutOptions, StoreOptions};
 use zephyrfs_core::command::UpdateCluster;
 use zephyrfs_core::id::RequestId;
+use zephyrfs_core::row::capability;
 use zephyrfs_core::{Command, Envelope, Proposal};
 use zephyrfs_proto::coordinator::connectivity::Check;
 use zephyrfs_runtime::Random;
@@ -46,7 +47,7 @@ pub struct Simulation {
     plan: Plan,
     random: Random,
     network: Arc<Network>,
-    cluster: Cluster,
+    pub(super) cluster: Cluster,
     other_cluster: Cluster,
     operator: Client,
     nodes: Vec<Node>,
@@ -113,12 +114,26 @@ impl Simulation {
 
     /// Starts the coordinators and nodes of a plan.
     pub fn start(plan: &Plan) -> Self {
+        Self::with_key(plan, None)
+    }
+
+    /// Starts a plan with a single replica, whose nodes keep its backups.
+    pub fn start_alone(plan: &Plan) -> Self {
+        Self::with_key(plan, Some(EncryptionKey::from_secret(&[1; 32])))
+    }
+
+    fn with_key(plan: &Plan, recovery_key: Option<EncryptionKey>) -> Self {
         let (random, policy) = (
             Random::seeded(plan.seed),
             plan.policy(Settings::default().heartbeat_interval),
         );
         let network = Network::new(random.clone());
-        let cluster = Cluster::new("main", policy.clone(), &network, &random);
+        let mut cluster = Cluster::new("main", policy.clone(), &network, &random);
+        if recovery_key.is_some() {
+            cluster.shared.lock().is_alone = true;
+            cluster.policy.node_backup_interval = Some(Duration::from_mins(5));
+            cluster.recovery_key = recovery_key;
+        }
         let mut world = Self {
             plan: plan.clone(),
             other_cluster: Cluster::new("other", policy, &network, &random),
@@ -307,6 +322,12 @@ impl Simulation {
             disk_timeout: beat * 3,
             limits: node.limits(beat),
         };
+        if self.cluster.recovery_key.is_some() {
+            let names = [capability::FOLLOWS, capability::FOLLOWS_CHANGES];
+            settings
+                .capabilities
+                .extend(names.map(|name| (name.to_owned(), "1".to_owned())));
+        }
         let is_at_home = self.plan.has_homes;
         let public_ip = format!("203.0.113.{}", number % self.plan.zones).parse().unwrap();
         if is_at_home {
@@ -394,7 +415,7 @@ impl Simulation {
         }
     }
 
-    async fn replace_state(&mut self, mut stored: Stored, keeps_id: bool) {
+    pub(super) async fn replace_state(&mut self, mut stored: Stored, keeps_id: bool) {
         if !keeps_id {
             stored.cluster_id = cluster_id(&format!("restored{}", self.logs.len()));
         }

@@ -173,7 +173,7 @@ pub enum Property {
     Safe,
     /// Whatever clients send, every version of an uploaded file is readable until its time.
     Kept,
-    /// A recovery from the newest surviving backup can read every file that was current in it.
+    /// A recovery can read every file of its backup. One from the nodes of a single replica has every acknowledged change.
     Recoverable,
     /// After a scrub and an inventory, reported copies and health match the disks.
     Honest,

@@ -8,6 +8,7 @@ mod dishonest;
 mod files;
 mod health;
 mod history;
+mod loss;
 mod names;
 mod paging;
 mod random;

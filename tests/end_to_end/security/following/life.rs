@@ -171,7 +171,7 @@ impl Life {
             status["summary"]["backup"]["text"]
                 .as_str()
                 .unwrap()
-                .contains("old, on n"),
+                .contains("up to date, on n"),
             "{status}"
         );
         assert!(!is_in(&self.stores[0].disk(0).join("backups"), "plain-notes").await);

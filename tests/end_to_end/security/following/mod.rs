@@ -3,6 +3,7 @@
 mod changes;
 mod key_rights;
 mod life;
+mod loss;
 mod master_secret;
 mod recovery;
 mod renewal;

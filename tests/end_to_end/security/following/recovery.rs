@@ -20,10 +20,14 @@ async fn unchanged_cluster_sends_no_backup_but_a_damaged_one_is_replaced() {
 
     let newest = before.last().unwrap();
     std::fs::write(newest, "rotten").unwrap();
-    until("the node has a new backup", async || {
-        (backups_on(&stores[0]).last() > Some(newest)).then_some(())
-    })
+    // The new backup may have the same name.
+    site.until_succeeds(&format!(
+        "coordinator backup recover {} --dry-run --wait 0s --timeout 5s",
+        site.addresses(&[1])
+    ))
     .await;
+    let newest = backups_on(&stores[0]).pop().unwrap();
+    assert_ne!(std::fs::read(newest).unwrap(), b"rotten");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,9 +50,8 @@ async fn new_recovery_key_gets_a_backup_at_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "scripts/test slow"]
-async fn revocation_reaches_the_nodes_long_before_the_next_round() {
+async fn file_from_a_friend_has_the_last_revocation_and_is_refused_if_it_is_cut() {
     let mut site = Site::new();
-    site.settings.push("backup.node_interval=150s");
     site.init().await;
     let created: Value = serde_json::from_str(
         &site
@@ -57,20 +60,18 @@ async fn revocation_reaches_the_nodes_long_before_the_next_round() {
     )
     .unwrap();
     let store = site.join("n1").await;
-    let first = until("there is a backup", async || backups_on(&store).pop()).await;
+    site.until_succeeds("echo new | coordinator file put - --id new --durability 1")
+        .await;
     site.shell
         .ask(&format!("coordinator token revoke {}", created["id"]))
         .await;
-    let second = until("there is a second one", async || {
-        backups_on(&store).pop().filter(|newest| *newest != first)
-    })
-    .await;
+    let backup = backups_on(&store).pop().unwrap();
 
     site.lose_everything().await;
     site.shell
         .ask(&format!(
             "cp {} from-a-friend; head -c -1 from-a-friend >cut",
-            second.display()
+            backup.display()
         ))
         .await;
     let refusal = site.recover(&[1], "--from cut").await.unwrap_err();

@@ -3,7 +3,7 @@
 use zephyrfs_operations as op;
 
 use crate::convert::Convert;
-use crate::rest::dto::{BackupResponse, CleanupResponse, DatabaseStatsResponse};
+use crate::rest::dto::{BackupResponse, CleanupResponse, DatabaseStatsResponse, Success};
 use crate::rest::handler::Handler;
 use crate::rest::request::{Call, Deadline};
 use crate::rest::response::{ApiResult, respond};
@@ -21,6 +21,15 @@ impl Handler for op::BackupDatabase {
         let deadline = call.client_deadline().map_or(call.deadline(), Deadline);
         let result = call.service().backups.backup(deadline.into()).await;
         respond(result, BackupResponse::convert)
+    }
+}
+
+impl Handler for op::ConfirmKit {
+    async fn handle(mut call: Call) -> ApiResult<Success> {
+        let context = call.deadline().into();
+        let body = call.body(Self)?;
+        let result = call.service().directory.confirm_kit(body, context).await;
+        respond(result, Success::new)
     }
 }
 

@@ -15,10 +15,10 @@ use zephyrfs_cli::output::Output;
 use zephyrfs_cli::{display, values};
 use zephyrfs_client::EncryptionKey;
 use zephyrfs_core::health::first_names;
-use zephyrfs_core::node_backups::MAX_AGE;
 use zephyrfs_core::units::{Millis, Timestamp};
 use zephyrfs_proto::following::BackupLabel;
-use zephyrfs_service::backups::{BackupError, CallingNode, Collector};
+use zephyrfs_service::backups::chain::{Merged, merge};
+use zephyrfs_service::backups::{BackupError, CallingNode, Collector, Completeness, labels};
 use zephyrfs_tls::Port;
 
 use super::recover::local;
@@ -32,12 +32,11 @@ const TIMEOUT: Duration = Duration::from_hours(24);
 const DRY_RUN_TIMEOUT: Duration = Duration::from_mins(2);
 /// The first node may have only an old backup.
 const USUAL_NODES: u8 = 2;
-/// A working cluster replaces its backups within this time, even if no file changes.
-const MAX_GAP: Millis = MAX_AGE.plus(Millis::from_seconds(24 * 3_600));
+/// A backup is suspect if its cluster has run for this long after it.
+const MAX_GAP: Millis = Millis::from_seconds(8 * 24 * 3_600);
 
 const NO_OFFER: &str = "no node has offered a backup; check that the nodes reach this port, that no replica still \
-    serves them, and that you have the newest kit, or the CA and the recovery key, of this very cluster. A dry run beside a \
-    running cluster needs nodes of 0.20 or later instead of the port";
+    serves them, and that you have the newest kit, or the CA and the recovery key, of this very cluster";
 
 /// Options that say which offers of the nodes to wait for.
 #[derive(Args, Clone)]
@@ -52,9 +51,9 @@ pub(super) struct Waiting {
     #[arg(long, value_name = "DURATION", value_parser = values::with_unit)]
     timeout: Option<Duration>,
     /// Accept a backup although a node offers a newer one that it does not send, or has seen the cluster run for more than
-    /// eight days after it
+    /// eight days after it; with --from, accept the intact part of a damaged file
     #[arg(long)]
-    accept_old: bool,
+    pub(super) accept_old: bool,
     /// Use only the backups of this cluster; the command lists the choices if it cannot tell which one is current
     #[arg(long, value_name = "ID", value_parser = |text: &str| u64::from_str_radix(text, 16))]
     cluster: Option<u64>,
@@ -62,7 +61,8 @@ pub(super) struct Waiting {
 
 /// A backup, and the nodes that have called.
 pub(super) struct Collected {
-    pub(super) file: File,
+    pub(super) backup: Merged,
+    pub(super) completeness: Completeness,
     /// The newer backups of other clusters, which `--cluster` has passed over.
     pub(super) newer: Vec<File>,
     pub(super) nodes: BTreeMap<String, CallingNode>,
@@ -73,9 +73,20 @@ fn scratch_failed(path: &Path, source: std::io::Error) -> CliError {
     local(BackupError::Scratch { path, source })
 }
 
-fn scratch_file(path: &Path) -> Result<File, CliError> {
-    let file = std::fs::create_dir_all(path).and_then(|()| tempfile::tempfile_in(path));
-    file.map_err(|source| scratch_failed(path, source))
+/// Returns `None` if no node sends the backup intact.
+async fn fetch(
+    collector: &Collector,
+    label: &BackupLabel,
+    scratch: &Path,
+) -> Result<Option<Merged>, CliError> {
+    let failed = |source| scratch_failed(scratch, source);
+    let file = std::fs::create_dir_all(scratch).and_then(|()| tempfile::tempfile_in(scratch));
+    let file = file.map_err(failed)?;
+    if !collector.fetch(label, &file).await.map_err(failed)? {
+        return Ok(None);
+    }
+    let merged = merge(file, "the backup", collector.key(), scratch);
+    merged.map(Some).map_err(local)
 }
 
 /// Listens on the gRPC port. The future passes the calls of nodes to the collector, until it fails.
@@ -153,14 +164,12 @@ async fn fetch_newer(
         .collect();
     let newer = offered
         .difference(failures)
-        .filter(|label| label.created_at_ms > after.as_millis());
+        .filter(|label| labels::mark_of(label).at > after);
     let last: BTreeMap<_, _> = newer.map(|label| (label.cluster, label)).collect();
     let mut files = Vec::new();
     for label in last.into_values() {
-        let file = scratch_file(scratch)?;
-        let fetched = collector.fetch(label, &file).await;
-        if fetched.map_err(|source| scratch_failed(scratch, source))? {
-            files.push(file);
+        if let Some(backup) = fetch(collector, label, scratch).await? {
+            files.push(backup.file);
         } else {
             output.note(&format!(
                 "warning: no node has sent the backup of {}, so its revocations are undone",
@@ -179,50 +188,98 @@ pub(super) async fn collect(
     waiting: &Waiting,
     output: &mut Output<'_>,
 ) -> Result<Collected, CliError> {
-    let failed = |source| scratch_failed(scratch, source);
-    let file = scratch_file(scratch)?;
     let fetching = async {
         waiting.for_offers(collector, output).await?;
         let mut failures = BTreeSet::new();
-        loop {
-            let nodes = waiting.offers(collector);
-            let offered = nodes.values().flat_map(|node| node.backups.clone());
-            let Some(newest) = offered.filter(|label| !failures.contains(label)).max() else {
-                return Err(CliError::Rejected(
-                    "no node has sent an intact backup; try again, or use --from".to_owned(),
-                ));
-            };
-            waiting
-                .check_age(&newest, &nodes)
-                .and_then(|()| check_succession(&newest, &nodes))
-                .map_err(CliError::Rejected)?;
-            let size = display::size(newest.bytes.try_into().unwrap_or(i64::MAX));
-            output.note(&format!("fetching the backup of {} ({size})", time_of(&newest)));
-            file.set_len(0).map_err(failed)?;
-            if collector.fetch(&newest, &file).await.map_err(failed)? {
-                let time = Timestamp::from_millis(newest.created_at_ms);
-                return fetch_newer(collector, time, &failures, scratch, output).await;
-            }
-            // Otherwise a volunteer who disturbs the transfer could have an old backup restored.
-            if !waiting.accept_old {
-                return Err(CliError::Rejected(format!(
-                    "no node has sent the newest backup, of {}, intact; try again, use --from, or accept an older one with --accept-old",
-                    time_of(&newest)
-                )));
-            }
-            output.note("warning: no node has sent that backup intact; trying an older one");
-            failures.insert(newest);
+        let (mut backup, mut label) =
+            fetch_best(collector, waiting, &mut failures, true, scratch, output).await?;
+        let is_complete =
+            |backup: &Merged| Completeness::of(backup, &collector.nodes()) == Completeness::Complete;
+        // A node may have called meanwhile, or have a whole backup with more.
+        let is_later = |other: BackupLabel| labels::mark_of(&other).at.as_millis() > label.created_at_ms;
+        if !is_complete(&backup)
+            && best_of(&waiting.offers(collector), &failures, false).is_some_and(is_later)
+        {
+            (backup, label) = fetch_best(collector, waiting, &mut failures, false, scratch, output).await?;
         }
+        let nodes = calling_nodes(collector);
+        if waiting.cluster.is_none() {
+            check_earlier_recovery(&backup, &label, &nodes).map_err(CliError::Rejected)?;
+        }
+        let completeness = match Completeness::of(&backup, &waiting.offers(collector)) {
+            // `--cluster` has passed over a later one.
+            Completeness::Complete if !is_complete(&backup) => Completeness::NotAwaited,
+            completeness => completeness,
+        };
+        let mut newer = Vec::new();
+        if completeness != Completeness::Complete {
+            let time = Timestamp::from_millis(label.created_at_ms);
+            newer = fetch_newer(collector, time, &failures, scratch, output).await?;
+        }
+        Ok(Collected {
+            backup,
+            completeness,
+            newer,
+            nodes,
+        })
     };
-    let newer = tokio::select! {
-        error = serving => return Err(error),
-        fetched = fetching => fetched?,
-    };
-    Ok(Collected {
-        file,
-        newer,
-        nodes: calling_nodes(collector),
-    })
+    tokio::select! {
+        error = serving => Err(error),
+        collected = fetching => collected,
+    }
+}
+
+/// Returns the newest of the offers. A whole backup of an idle cluster is newer than a chain, but only a chain can be complete.
+fn best_of(
+    nodes: &BTreeMap<String, CallingNode>,
+    failures: &BTreeSet<BackupLabel>,
+    prefers_chain: bool,
+) -> Option<BackupLabel> {
+    let offered = nodes.values().flat_map(|node| &node.backups);
+    let offered = offered.filter(|label| !failures.contains(label));
+    let newest = offered.clone().max()?;
+    let chains =
+        offered.filter(|label| prefers_chain && label.cluster == newest.cluster && label.chain.is_some());
+    Some(chains.max().unwrap_or(newest).clone())
+}
+
+/// Fetches the best backup that a node sends intact. The others become `failures`.
+async fn fetch_best(
+    collector: &Collector,
+    waiting: &Waiting,
+    failures: &mut BTreeSet<BackupLabel>,
+    prefers_chain: bool,
+    scratch: &Path,
+    output: &mut Output<'_>,
+) -> Result<(Merged, BackupLabel), CliError> {
+    loop {
+        let nodes = waiting.offers(collector);
+        let best = best_of(&nodes, failures, prefers_chain);
+        // Otherwise a volunteer who disturbs the transfer could have an old backup restored.
+        let is_ahead = |failed: &&BackupLabel| best.as_ref().is_none_or(|best| failed.reach() > best.reach());
+        if let Some(newest) = failures.last().filter(is_ahead).filter(|_| !waiting.accept_old) {
+            return Err(CliError::Rejected(format!(
+                "no node has sent the newest backup, of {}, intact; try again, use --from, or accept an older one with --accept-old",
+                time_of(newest)
+            )));
+        }
+        let Some(best) = best else {
+            return Err(CliError::Rejected(
+                "no node has sent an intact backup; try again, or use --from".to_owned(),
+            ));
+        };
+        waiting
+            .check_age(&best, &nodes)
+            .and_then(|()| check_succession(&best, &nodes))
+            .map_err(CliError::Rejected)?;
+        let size = display::size(best.bytes.try_into().unwrap_or(i64::MAX));
+        output.note(&format!("fetching the backup of {} ({size})", time_of(&best)));
+        if let Some(backup) = fetch(collector, &best, scratch).await? {
+            return Ok((backup, best));
+        }
+        output.note("warning: no node has sent that backup intact");
+        failures.insert(best);
+    }
 }
 
 /// Returns the nodes that have called. No claim about the future must make each backup look old.
@@ -279,7 +336,16 @@ impl Waiting {
         let Some((id, node)) = nodes.iter().max_by_key(|(_, node)| node.seen_at) else {
             return Ok(());
         };
-        if self.accept_old || node.seen_at.since(Timestamp::from_millis(backup.created_at_ms)) <= MAX_GAP {
+        // An idle cluster adds nothing to a chain.
+        let is_kept_current = |holder: &&CallingNode| {
+            backup.chain.is_some() && holder.backups.contains(backup) && !holder.outdated.contains(backup)
+        };
+        let seen_by_holders = nodes
+            .values()
+            .filter(is_kept_current)
+            .map(|holder| holder.seen_at);
+        let current_at = seen_by_holders.fold(Timestamp::from_millis(backup.created_at_ms), Timestamp::max);
+        if self.accept_old || node.seen_at.since(current_at) <= MAX_GAP {
             return Ok(());
         }
         Err(format!(
@@ -353,20 +419,49 @@ fn check_succession(newest: &BackupLabel, nodes: &BTreeMap<String, CallingNode>)
     ))
 }
 
+/// The newest backup may be of a cluster whose own recovery lacked changes, which a node offers now.
+fn check_earlier_recovery(
+    backup: &Merged,
+    label: &BackupLabel,
+    nodes: &BTreeMap<String, CallingNode>,
+) -> Result<(), String> {
+    let undecided = backup
+        .cluster
+        .as_ref()
+        .filter(|cluster| cluster.is_recovery_undecided());
+    let Some(lost) = undecided.and_then(|cluster| cluster.predecessor) else {
+        return Ok(());
+    };
+    let has_more = |node: &CallingNode| node.backups.iter().any(|other| labels::has_more_of(other, lost));
+    let Some((id, _)) = nodes.iter().find(|(_, node)| has_more(node)) else {
+        return Ok(());
+    };
+    Err(format!(
+        "{} has changes that the recovery of {} lacked. To get them back, and undo everything since that recovery, repeat with \
+         --cluster {:016x}. To go on without them, repeat with --cluster {:016x}",
+        display::text(id),
+        display::timestamp(lost.replaced_at),
+        lost.cluster,
+        label.cluster
+    ))
+}
+
 fn describe_offer(node: &CallingNode) -> String {
     match node.backups.last() {
-        Some(newest) if node.has_foreign_backups => format!(
+        Some(newest) if node.foreign.is_some() => format!(
             "has a backup of {}, and others for another recovery key",
             time_of(newest)
         ),
         Some(newest) => format!("has a backup of {}", time_of(newest)),
-        None if node.has_foreign_backups => "has backups, but for another recovery key".to_owned(),
+        None if node.foreign.is_some() => "has backups, but for another recovery key".to_owned(),
         None => "has no backup".to_owned(),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use zephyrfs_proto::following::Chain;
+
     use super::{BackupLabel, CallingNode, Duration, Timestamp, Waiting, check_succession};
 
     const DAY: u64 = 86_400_000;
@@ -377,15 +472,12 @@ mod tests {
             created_at_ms: day * DAY,
             cluster,
             holders: 3,
-            bytes: 1,
-            hash: 1,
-            content: 1,
-            tag: 1,
+            ..BackupLabel::default()
         };
         let node = CallingNode {
             seen_at: Timestamp::from_millis(100 * DAY),
             backups: backups.iter().map(label).collect(),
-            has_foreign_backups: false,
+            ..CallingNode::default()
         };
         (format!("{backups:?}"), node)
     }
@@ -407,6 +499,30 @@ mod tests {
                 "{name}"
             );
         }
+    }
+
+    #[test]
+    fn chain_of_an_idle_cluster_is_current_unless_its_node_has_seen_the_cluster_go_on() {
+        let chain = BackupLabel {
+            created_at_ms: 10 * DAY,
+            chain: Some(Chain::default()),
+            ..BackupLabel::default()
+        };
+        let waiting = Waiting {
+            nodes: None,
+            wait: Duration::ZERO,
+            timeout: None,
+            accept_old: false,
+            cluster: None,
+        };
+        let (id, mut node) = with_backups(&[]);
+        node.backups.insert(chain.clone());
+        assert_eq!(
+            waiting.check_age(&chain, &[(id.clone(), node.clone())].into()),
+            Ok(())
+        );
+        node.outdated.insert(chain.clone());
+        assert!(waiting.check_age(&chain, &[(id, node)].into()).is_err());
     }
 
     #[test]

@@ -9,35 +9,26 @@ use std::time::Duration;
 use clap::Args;
 use futures::future::join_all;
 use zephyrfs_cli::cluster::{ClusterFolder, Host, Layout};
+use zephyrfs_cli::display;
 use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
-use zephyrfs_cli::{display, table};
 use zephyrfs_client::{CredentialArgs, EncryptionKey, read_key};
 use zephyrfs_core::directory::host_of;
-use zephyrfs_core::health::first_names;
-use zephyrfs_core::id::NodeId;
-use zephyrfs_core::row::RecoveryRow;
-use zephyrfs_core::units::Timestamp;
+use zephyrfs_core::row::{KeyRecord, KeyRow, NamedRow, RecoveryRow, SavedKeys};
 use zephyrfs_server::CommandSignals;
-use zephyrfs_service::backups::sealed::{self, Contents, Header};
-use zephyrfs_service::backups::{CallingNode, Collector};
+use zephyrfs_service::backups::sealed::{self, Contents};
+use zephyrfs_service::backups::{Collector, Completeness, chain, labels};
 use zephyrfs_tls::{Connector, unverified};
 
 use super::collect::{Collected, Waiting, collect, listen};
 use super::rehearse::through_replicas;
+use super::report::{Report, Subject};
 use super::revocations::{RevocationArgs, Search, grants_of_sealed, with_shared_files};
 use crate::config::{Config, ConfigArgs, DatabaseEngine, TlsMode};
 use crate::tools::exchange::{Source, import_rows};
 use crate::tools::settings;
 
 const PROBE_TIME: Duration = Duration::from_secs(5);
-/// Callers name themselves, and are not authenticated.
-const MAX_LATER_NODES: usize = 100;
-
-const CONSEQUENCES: &str = "Other changes after the backup are undone. Repeat them.\n\
-    A node that joined later needs a new invitation, even if it has not called yet and is not named here.\n\
-    Trimming, expiry and garbage collection wait until you run `coordinator deletions keep` or `approve`.\n\
-    If a lost replica turns up, do not start it with its old data: it would continue as a second cluster.\n";
 
 /// Rebuild a cluster whose replicas are all lost, from the backups on its storage nodes
 ///
@@ -78,6 +69,18 @@ pub(crate) struct RecoveryArgs {
     revocations: RevocationArgs,
 }
 
+/// One run of a recovery, or of its dry run.
+pub(crate) struct Recovery<'a> {
+    args: &'a RecoveryArgs,
+    subject: Subject,
+    /// The file of `--from`.
+    given: Option<File>,
+    /// Those of the options, with absolute paths.
+    revocations: RevocationArgs,
+    /// Addresses at which a replica may answer.
+    addresses: BTreeSet<String>,
+}
+
 pub(super) fn local(error: impl std::fmt::Display) -> CliError {
     CliError::Local(error.to_string())
 }
@@ -88,20 +91,12 @@ impl RecoverCommand {
     /// # Errors
     /// `Rejected` while a replica answers, or if no backup arrives; otherwise as `coordinator import`.
     pub(crate) async fn run(&self, output: &mut Output<'_>) -> Result<(), CliError> {
-        let recovery = &self.recovery;
-        let given = recovery.given_backup()?;
+        let mut recovery = self.recovery.begin(Subject::Cluster)?;
         let Some(first) = self.hosts.first() else {
             if self.dry_run {
-                return Box::pin(self.rehearse(given, BTreeSet::new(), &self.credentials, output)).await;
+                return Box::pin(recovery.rehearse(&self.config, &self.credentials, output)).await;
             }
-            let recovering = recovery.restore(
-                &self.config,
-                given,
-                BTreeSet::new(),
-                &recovery.revocations,
-                output,
-            );
-            return Box::pin(recovering).await.map(drop);
+            return Box::pin(recovery.restore(&self.config, output)).await.map(drop);
         };
         let earlier = self.folder.layout()?;
         let first = earlier.resolve(first);
@@ -109,18 +104,17 @@ impl RecoverCommand {
             hosts: self.hosts.iter().map(|host| earlier.resolve(host)).collect(),
             ..earlier
         };
-        let addresses = earlier
+        recovery.addresses = earlier
             .hosts
             .iter()
             .chain(&layout.hosts)
             .map(Host::address)
             .collect();
         if self.dry_run {
-            return Box::pin(self.rehearse_in_copy(given, &first, addresses, output)).await;
+            let copy = |directory: &Path| self.folder.copy_to(directory);
+            return Box::pin(recovery.rehearse_in_copy(copy, &first, &self.config, output)).await;
         }
-        recovery
-            .refuse_if_any_answers(&addresses, &tls_connector()?)
-            .await?;
+        recovery.refuse_if_any_answers(&tls_connector()?).await?;
         for replica in layout.hosts.iter().filter(|_| !layout.postgres) {
             refuse_existing_data(&self.folder.path(&replica.name).join("data/coordinator.db"))?;
         }
@@ -135,8 +129,7 @@ impl RecoverCommand {
         // The paths in a replica's configuration are relative to its folder.
         let start = std::env::current_dir().map_err(local)?;
         std::env::set_current_dir(self.folder.path(&first.name)).map_err(local)?;
-        let revocations = recovery.revocations.clone().relative_to(&start);
-        Box::pin(recovery.restore(&self.config, given, addresses, &revocations, output)).await?;
+        Box::pin(recovery.restore(&self.config, output)).await?;
         std::env::set_current_dir(start).map_err(local)?;
 
         let others = &layout.hosts[1..];
@@ -151,19 +144,38 @@ impl RecoverCommand {
             self.folder.shown("ca")
         ))
     }
+}
 
-    /// Rehearses with folders that are written from `ca` alone, as after a disaster. They are temporary.
-    async fn rehearse_in_copy(
-        &self,
-        given: Option<File>,
+impl RecoveryArgs {
+    /// Opens the files that the options name, before the working directory changes.
+    pub(crate) fn begin(&self, subject: Subject) -> Result<Recovery<'_>, CliError> {
+        let open = |path: &Path| {
+            File::open(path).map_err(|error| local(format_args!("cannot read {}: {error}", path.display())))
+        };
+        let typed_in = std::env::current_dir().map_err(local)?;
+        Ok(Recovery {
+            args: self,
+            subject,
+            given: self.from.as_deref().map(open).transpose()?,
+            revocations: self.revocations.clone().relative_to(&typed_in),
+            addresses: BTreeSet::new(),
+        })
+    }
+}
+
+impl Recovery<'_> {
+    /// Rehearses with only the keys that `write_keys` puts into an empty directory, as after a disaster.
+    pub(crate) async fn rehearse_in_copy(
+        mut self,
+        write_keys: impl FnOnce(&Path) -> Result<ClusterFolder, CliError>,
         first: &Host,
-        addresses: BTreeSet<String>,
+        config: &ConfigArgs,
         output: &mut Output<'_>,
     ) -> Result<(), CliError> {
         // The folders contain keys, so an interruption must remove them too.
         let mut stop = CommandSignals::defer().map_err(CliError::Signals)?;
         let directory = tempfile::tempdir().map_err(local)?;
-        let copy = self.folder.copy_to(directory.path())?;
+        let copy = write_keys(directory.path())?;
         // Nothing is restored, so no database is needed.
         let layout = Layout {
             hosts: vec![first.clone()],
@@ -172,30 +184,30 @@ impl RecoverCommand {
         copy.prepare_replica(first, &layout)?;
         let credentials = copy.operator_credentials()?;
         std::env::set_current_dir(copy.path(&first.name)).map_err(local)?;
+        self.addresses.insert(first.address());
         tokio::select! {
-            result = Box::pin(self.rehearse(given, addresses, &credentials, output)) => result,
+            result = Box::pin(self.rehearse(config, &credentials, output)) => result,
             _ = stop.requested() => Err(local("the dry run was interrupted")),
         }
     }
 
     /// Fetches and verifies a backup with the settings that are configured here, and reports it.
     async fn rehearse(
-        &self,
-        given: Option<File>,
-        mut addresses: BTreeSet<String>,
+        mut self,
+        config: &ConfigArgs,
         credentials: &CredentialArgs,
         output: &mut Output<'_>,
     ) -> Result<(), CliError> {
-        let config = &settings::load(&self.config)?.config;
-        let key = recovery_key(config)?;
+        let config = &settings::load(config)?.config;
+        let (key, scratch) = (recovery_key(config)?, std::env::temp_dir());
         let mut is_running = false;
-        let (file, nodes) = if let Some(file) = given {
-            (file, BTreeMap::new())
+        let collected = if let Some(file) = self.given.take() {
+            self.merge_given(file, &key, &scratch)?
         } else {
-            if self.hosts.is_empty() {
-                addresses = grpc_addresses(config);
+            if self.addresses.is_empty() {
+                self.addresses = grpc_addresses(config);
             }
-            let running = self.recovery.answering(&addresses, &connector(config)?).await;
+            let running = self.answering(&connector(config)?).await;
             is_running = !running.is_empty();
             let collector = Arc::new(Collector::new(key.clone()));
             let serving = if is_running {
@@ -216,152 +228,170 @@ impl RecoverCommand {
             } else {
                 listen(config, &collector, output)?
             };
-            let waiting = self.recovery.waiting.for_dry_run();
-            let collected = collect(&collector, serving, &std::env::temp_dir(), &waiting, output).await?;
-            (collected.file, collected.nodes)
+            collect(
+                &collector,
+                serving,
+                &scratch,
+                &self.args.waiting.for_dry_run(),
+                output,
+            )
+            .await?
         };
-        let contents = sealed::inspect(&file, &self.recovery.backup_name(), &key).map_err(local)?;
-        // The replicas ask only the nodes that have backups.
-        let lists_silent = !is_running && self.recovery.from.is_none();
+        let contents = sealed::inspect(&collected.backup.file, &self.backup_name(), &key).map_err(local)?;
+        self.refuse_replaced_key(&collected, &contents)?;
+        let report = Report {
+            subject: &self.subject,
+            collected: &collected,
+            contents: &contents,
+            config,
+        };
         output.text(&format!(
             "\n{}\nThis backup is intact, and a recovery would use it. Nothing was changed.\n",
-            describe(
-                &contents,
-                &nodes,
-                &later_nodes(&contents, &nodes),
-                lists_silent,
-                config
-            )
+            report.facts(is_running)
         ))
     }
-}
 
-impl RecoveryArgs {
-    /// Opens the file of `--from`.
-    pub(crate) fn given_backup(&self) -> Result<Option<File>, CliError> {
-        let open = |path: &Path| {
-            File::open(path).map_err(|error| local(format_args!("cannot read {}: {error}", path.display())))
-        };
-        self.from.as_deref().map(open).transpose()
-    }
-
-    /// Recovers a single replica, and returns the number of its files. The options were typed in the directory `start`.
-    pub(crate) async fn recover(
-        &self,
-        config: &ConfigArgs,
-        given: Option<File>,
-        start: &Path,
-        output: &mut Output<'_>,
-    ) -> Result<u64, CliError> {
-        let revocations = self.revocations.clone().relative_to(start);
-        self.restore(config, given, BTreeSet::new(), &revocations, output)
-            .await
+    /// The nodes keep the last backup for an earlier key for a while. It must not pass for proof that the key works.
+    fn refuse_replaced_key(&self, collected: &Collected, contents: &Contents) -> Result<(), CliError> {
+        let cluster = labels::short_digest(&contents.header.cluster_id);
+        let mut foreign = collected.nodes.values().filter_map(|node| node.foreign.as_ref());
+        let backup_at = contents.header.created_at;
+        if !foreign.any(|label| label.cluster == cluster && label.created_at_ms > backup_at.as_millis()) {
+            return Ok(());
+        }
+        Err(CliError::Rejected(format!(
+            "a recovery would lose all changes after {}, because the newer backups need another recovery key. If this is a hub's \
+             kit, run `coordinator hub` on the server, which goes back to the kit's key; otherwise save the current key",
+            display::timestamp(backup_at)
+        )))
     }
 
     fn backup_name(&self) -> String {
-        let given = self.from.as_ref();
+        let given = self.args.from.as_ref();
         given.map_or_else(|| "the backup".to_owned(), |path| path.display().to_string())
     }
 
-    /// Restores into the storage of the replica that is configured here. No replica may answer at `addresses`. Returns the number of files.
-    async fn restore(
-        &self,
+    fn merge_given(&self, file: File, key: &EncryptionKey, scratch: &Path) -> Result<Collected, CliError> {
+        let name = self.backup_name();
+        let backup = chain::merge(file, &name, key, scratch).map_err(local)?;
+        if backup.is_cut && !self.args.waiting.accept_old {
+            return Err(local(format_args!(
+                "cannot read {name}: its end was changed or cut; copy it again, or use the intact part with --accept-old"
+            )));
+        }
+        Ok(Collected {
+            backup,
+            completeness: Completeness::NotAwaited,
+            newer: Vec::new(),
+            nodes: BTreeMap::new(),
+        })
+    }
+
+    /// Restores into the storage of the replica that is configured here, and returns what the backup has.
+    pub(crate) async fn restore(
+        mut self,
         config: &ConfigArgs,
-        given: Option<File>,
-        mut addresses: BTreeSet<String>,
-        revocations: &RevocationArgs,
         output: &mut Output<'_>,
-    ) -> Result<u64, CliError> {
+    ) -> Result<Contents, CliError> {
         let config = &settings::load(config)?.config;
-        let key = recovery_key(config)?;
+        let (key, scratch) = (recovery_key(config)?, config.scratch_path());
         let connector = connector(config)?;
-        addresses.extend(
-            config
-                .grpc
-                .public_addresses
-                .iter()
-                .chain(&config.cluster.peers)
-                .map(ToString::to_string),
-        );
-        self.refuse_if_any_answers(&addresses, &connector).await?;
+        let configured = config.grpc.public_addresses.iter().chain(&config.cluster.peers);
+        self.addresses.extend(configured.map(ToString::to_string));
+        self.refuse_if_any_answers(&connector).await?;
         if config.database.engine == DatabaseEngine::Redb {
             refuse_existing_data(&config.database_path())?;
         }
 
-        let Collected { file, newer, nodes } = if let Some(file) = given {
-            Collected {
-                file,
-                newer: Vec::new(),
-                nodes: BTreeMap::new(),
-            }
+        let mut collected = if let Some(file) = self.given.take() {
+            self.merge_given(file, &key, &scratch)?
         } else {
             let collector = Arc::new(Collector::new(key.clone()));
             let serving = listen(config, &collector, output)?;
-            collect(&collector, serving, &config.scratch_path(), &self.waiting, output).await?
+            collect(&collector, serving, &scratch, &self.args.waiting, output).await?
         };
-        let name = self.backup_name();
-        let contents = sealed::inspect(&file, &name, &key).map_err(local)?;
+        let (file, name) = (&collected.backup.file, self.backup_name());
+        let contents = sealed::inspect(file, &name, &key).map_err(local)?;
         // The backup may know replicas that this copy of the folder does not, and one may have returned meanwhile.
         for replica in contents.replicas.values() {
-            addresses.extend(
-                replica
-                    .certified_addresses
-                    .iter()
-                    .chain([&replica.address])
-                    .cloned(),
-            );
+            let announced = replica.certified_addresses.iter().chain([&replica.address]);
+            self.addresses.extend(announced.cloned());
         }
-        self.refuse_if_any_answers(&addresses, &connector).await?;
+        self.refuse_if_any_answers(&connector).await?;
 
-        let (revocations, kept) = if revocations.undo_revocations {
+        let open = || Ok(sealed::open(file, &name, &key).map_err(local)?.1);
+        let (revocations, mut kept) = if self.revocations.undo_revocations {
             Default::default()
         } else {
-            let grants = grants_of_sealed(&file, &name, &key)?;
-            let open = || Ok(sealed::open(&file, &name, &key).map_err(local)?.1);
-            let grants = with_shared_files(grants, open)?;
-            let mut search =
-                Search::begin(config, grants, contents.header.created_at, revocations, output).await?;
-            search.compare_sealed(&newer, &key, output);
-            if self.from.is_some() {
-                search.ask_nodes(&key, self.waiting.wait, output).await;
+            let grants = with_shared_files(grants_of_sealed(file, &name, &key)?, open)?;
+            let created_at = contents.header.created_at;
+            let mut search = Search::begin(config, grants, created_at, &self.revocations, output).await?;
+            search.compare_sealed(&collected.newer, &key, output);
+            if self.args.from.is_some() {
+                search.ask_nodes(&key, self.args.waiting.wait, output).await;
             }
             search.finish(open)?
         };
+        let source = Source::new(open()?, 0);
+        if collected.completeness == Completeness::Complete {
+            if revocations.is_empty() {
+                kept.clear();
+            } else {
+                // They were made while no node answered, and so may other changes have been.
+                collected.completeness = Completeness::NotAwaited;
+            }
+        }
 
-        let later_nodes = later_nodes(&contents, &nodes);
-        let description = describe(&contents, &nodes, &later_nodes, true, config);
-        let (_, dump) = sealed::open(&file, &name, &key).map_err(local)?;
-        let source = Source::new(dump, 0).amended(revocations, Some(mark(&contents.header, later_nodes)));
-        import_rows(config, source, output).await?;
-        output.text(&format!("\n{description}\n{kept}{CONSEQUENCES}"))?;
-        Ok(contents.files)
+        let report = Report {
+            subject: &self.subject,
+            collected: &collected,
+            contents: &contents,
+            config,
+        };
+        let mut imported = import_rows(
+            config,
+            source.amended(revocations, records(&report, &key)),
+            output,
+        )
+        .await?;
+        if self.subject != Subject::Cluster {
+            // A hub starts by itself.
+            imported.clear();
+        }
+        output.text(&format!(
+            "{imported}\n{}\n{kept}{}",
+            report.facts(false),
+            report.consequences()
+        ))?;
+        Ok(contents)
     }
 
     /// A replica without a quorum refuses requests, but has newer data than a backup. So a handshake counts as an answer.
-    async fn answering(&self, addresses: &BTreeSet<String>, connector: &Connector) -> Vec<String> {
+    async fn answering(&self, connector: &Connector) -> Vec<String> {
         let probe = async |address: &String| {
             let opening = connector.open(host_of(address).trim_matches(['[', ']']), address);
             matches!(tokio::time::timeout(PROBE_TIME, opening).await, Ok(Ok(_))).then(|| address.clone())
         };
-        let asked = addresses
-            .iter()
-            .filter(|address| !self.ignore_address.contains(address));
+        let asked = self.addresses.iter();
+        let asked = asked.filter(|address| !self.args.ignore_address.contains(address));
         join_all(asked.map(probe)).await.into_iter().flatten().collect()
     }
 
-    async fn refuse_if_any_answers(
-        &self,
-        addresses: &BTreeSet<String>,
-        connector: &Connector,
-    ) -> Result<(), CliError> {
-        match self.answering(addresses, connector).await.first() {
-            Some(address) => Err(CliError::Rejected(format!(
-                "a replica still answers at {}, so nothing was recovered. If it has the data but no quorum, use `coordinator recover`, \
-                 which loses less. If it has started empty, stop it and move its data away. If it is a proxy or another server, add --ignore-address",
-                display::text(address)
-            ))),
-            None => Ok(()),
-        }
+    async fn refuse_if_any_answers(&self, connector: &Connector) -> Result<(), CliError> {
+        let answering = self.answering(connector).await;
+        let Some(address) = answering.first().map(|address| display::text(address)) else {
+            return Ok(());
+        };
+        Err(CliError::Rejected(match self.subject {
+            Subject::Cluster => format!(
+                "a replica still answers at {address}, so nothing was recovered. If it has the data but no quorum, use `coordinator recover`, \
+                 which loses less. If it has started empty, stop it and move its data away. If it is a proxy or another server, add --ignore-address"
+            ),
+            Subject::Hub { .. } => format!(
+                "a server still answers at {address}, so nothing was recovered. If it is the old hub, keep using it, or stop it and point \
+                 the name to this server. If it is a proxy or a router, add --ignore-address"
+            ),
+        }))
     }
 }
 
@@ -396,14 +426,6 @@ fn grpc_addresses(config: &Config) -> BTreeSet<String> {
     addresses
 }
 
-fn later_nodes(contents: &Contents, nodes: &BTreeMap<String, CallingNode>) -> Vec<NodeId> {
-    let calling = nodes.keys().map(|id| NodeId::from(id.as_str()));
-    calling
-        .filter(|id| !contents.nodes.contains(id))
-        .take(MAX_LATER_NODES)
-        .collect()
-}
-
 fn connector(config: &Config) -> Result<Connector, CliError> {
     match config.tls.mode {
         TlsMode::Off => Ok(Connector::plain()),
@@ -428,69 +450,35 @@ fn refuse_existing_data(database: &Path) -> Result<(), CliError> {
     )))
 }
 
-/// Returns the row that puts the deletions of the recovered cluster on hold.
-fn mark(backup: &Header, later_nodes: Vec<NodeId>) -> RecoveryRow {
-    RecoveryRow {
-        later_nodes,
-        lost_cluster: sealed::short_digest(&backup.cluster_id),
-        backup_at: backup.created_at,
-    }
-}
-
-fn describe(
-    contents: &Contents,
-    nodes: &BTreeMap<String, CallingNode>,
-    later_nodes: &[NodeId],
-    lists_silent_nodes: bool,
-    config: &Config,
-) -> String {
-    let header = &contents.header;
-    let newest = nodes
-        .iter()
-        .filter(|(_, node)| node.seen_at > Timestamp::EPOCH)
-        .max_by_key(|(_, node)| node.seen_at);
-    let seen = match newest {
-        // Nodes learn the time of the state only every few seconds.
-        Some((_, node)) if node.seen_at <= header.created_at => "none after the backup".to_owned(),
-        Some((id, node)) => format!("{}, by {}", display::timestamp(node.seen_at), display::text(id)),
-        None => "unknown".to_owned(),
+/// Returns the rows that tell the new cluster about its recovery, with their ids.
+fn records(report: &Report<'_>, key: &EncryptionKey) -> Vec<(&'static str, NamedRow)> {
+    let (header, backup) = (&report.contents.header, &report.collected.backup);
+    let mark = RecoveryRow {
+        later_nodes: report.later_nodes(),
+        lost_cluster: labels::short_digest(&header.cluster_id),
+        backup_at: header.created_at,
+        through: backup.label.as_ref().map(labels::mark_of),
+        complete_state: backup
+            .cluster
+            .clone()
+            .filter(|_| !report.needs_hold())
+            .map(Box::new),
     };
-    let mut fields = vec![
-        ("Backup", display::timestamp(header.created_at)),
-        ("Newest state seen", seen),
-        ("Files", contents.files.to_string()),
-    ];
-    let silent: Vec<_> = contents
-        .nodes
-        .iter()
-        .filter(|id| !nodes.contains_key(id.as_str()))
-        .collect();
-    if lists_silent_nodes && !silent.is_empty() {
-        let names = display::escaped(&first_names(&silent));
-        fields.push(("Not heard from", format!("{names}; they may have a newer backup")));
-    }
-    if !later_nodes.is_empty() {
-        // Anyone can call under any name, so no name becomes part of a command.
-        let names: Vec<_> = later_nodes
-            .iter()
-            .map(|id| display::escaped(id.as_str()))
-            .collect();
-        fields.push((
-            "Joined later",
-            format!(
-                "{}; readmit those that you know with: coordinator node invite --node ID",
-                names.join(", ")
-            ),
-        ));
-    }
-    if header.settings != config.coordinator.settings_text() {
-        fields.push((
-            "Earlier settings",
-            format!(
-                "{}; put them into the configuration of each replica",
-                header.settings
-            ),
-        ));
-    }
-    table::fields(fields)
+    // The operator has just used their own copy.
+    let saved = SavedKeys {
+        recovery_key: key.id().to_owned(),
+        ca: match report.subject {
+            Subject::Cluster => None,
+            Subject::Hub { ca_id } => Some(ca_id.clone()),
+        },
+    };
+    let saved = KeyRow {
+        record: Box::new(KeyRecord::Saved(saved)),
+        written_at: header.created_at,
+        expires_at: None,
+    };
+    vec![
+        (RecoveryRow::ID, NamedRow::Recovery(mark)),
+        (SavedKeys::ID, NamedRow::Keys(saved)),
+    ]
 }

@@ -97,9 +97,9 @@ impl RestoreCommand {
                         if description.files == 1 { "" } else { "s" }
                     ))
             ));
-            let source = Source::new(read(&store, backup)?, backup.bytes).amended(revocations, None);
-            import_rows(config, source, output).await?;
-            return output.text(&kept);
+            let source = Source::new(read(&store, backup)?, backup.bytes).amended(revocations, Vec::new());
+            let imported = import_rows(config, source, output).await?;
+            return output.text(&(imported + &kept));
         }
         let mut difference = Difference::default();
         each_row(read(&store, backup)?, |row| {

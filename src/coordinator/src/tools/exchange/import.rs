@@ -12,7 +12,7 @@ use zephyrfs_cli::exit::CliError;
 use zephyrfs_cli::output::Output;
 use zephyrfs_core::Dumper;
 use zephyrfs_core::revocations::Revocations;
-use zephyrfs_core::row::{NamedRow, RecoveryRow, Row, Timeline};
+use zephyrfs_core::row::{NamedRow, Row, Timeline};
 use zephyrfs_core::units::Timestamp;
 use zephyrfs_postgres::{Access, ExchangeError, Import, PreviousValue};
 use zephyrfs_raft::{Files, Importer};
@@ -54,7 +54,8 @@ impl ImportCommand {
             (None, Some(file)) => dump_source(file)?,
             (None, None) => return Err(CliError::Local("name the dump file to import".to_owned())),
         };
-        import_rows(config, source, output).await?;
+        let imported = import_rows(config, source, output).await?;
+        output.text(&imported)?;
         if self.file.is_some() {
             output.note(
                 "an import copies its dump exactly, so tokens, certificates, links and public access that were revoked after \
@@ -65,15 +66,15 @@ impl ImportCommand {
     }
 }
 
-/// Imports all rows into the configured engine, and prints the result.
+/// Imports all rows into the configured engine, and describes the result.
 ///
 /// # Errors
-/// `Local` if the rows cannot be read; `Rejected` if they cannot be imported; `Output`.
+/// `Local` if the rows cannot be read; `Rejected` if they cannot be imported.
 pub(crate) async fn import_rows(
     config: &Config,
     source: Source,
     output: &mut Output<'_>,
-) -> Result<(), CliError> {
+) -> Result<String, CliError> {
     if config.database.is_url_ignored() {
         output.note(IGNORED_URL);
     }
@@ -85,7 +86,7 @@ pub(crate) async fn import_rows(
         DatabaseEngine::Postgres => into_postgres(config, source, output).await?,
         DatabaseEngine::Redb => into_replica(config, source)?,
     };
-    output.text(&format!(
+    Ok(format!(
         "Imported {rows} rows into {location}.\n  digest  {digest} (verified)\n  next    {next_step}\n"
     ))
 }
@@ -171,8 +172,8 @@ pub(crate) struct Source {
 /// Changes to the rows of a dump.
 struct Amendment {
     revocations: Revocations,
-    /// The dump's mark of a recovery is left out, because `added` has another.
-    has_mark: bool,
+    /// Ids of the named rows that are left out, because `added` has newer ones.
+    replaced: Vec<&'static str>,
     /// The rows that follow those of the dump, and were not passed on yet.
     added: std::vec::IntoIter<Row>,
     /// The rows that were passed on. Their digest differs from that of the dump.
@@ -193,17 +194,17 @@ impl Source {
         }
     }
 
-    /// Keeps later revocations, and adds the mark of a recovery. They become durable together with the other rows.
-    pub(crate) fn amended(self, revocations: Revocations, mark: Option<RecoveryRow>) -> Self {
-        if revocations.is_empty() && mark.is_none() {
+    /// Keeps later revocations, and adds named rows. They become durable together with the other rows.
+    pub(crate) fn amended(self, revocations: Revocations, named: Vec<(&'static str, NamedRow)>) -> Self {
+        if revocations.is_empty() && named.is_empty() {
             return self;
         }
-        let has_mark = mark.is_some();
+        let replaced = named.iter().map(|(id, _)| *id).collect();
         let mut added = revocations.added_rows();
-        added.extend(mark.map(|mark| Row::Named(RecoveryRow::ID.to_owned(), NamedRow::Recovery(mark))));
+        added.extend(named.into_iter().map(|(id, row)| Row::Named(id.to_owned(), row)));
         let amendment = Amendment {
             revocations,
-            has_mark,
+            replaced,
             added: added.into_iter(),
             passed: Dumper::default(),
             end: None,
@@ -243,7 +244,7 @@ impl Source {
                 break row;
             }
             match self.read()? {
-                DumpEntry::Row(Row::Named(_, NamedRow::Recovery(_))) if amendment.has_mark => {}
+                DumpEntry::Row(Row::Named(id, _)) if amendment.replaced.contains(&id.as_str()) => {}
                 DumpEntry::Row(row) => {
                     if let Some(row) = amendment.revocations.apply(row) {
                         break row;

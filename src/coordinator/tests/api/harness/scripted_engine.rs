@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::sync::Notify;
+use zephyrfs_core::changed_rows::{ChangeMark, ChangedRows};
 use zephyrfs_core::encoding::Version;
 use zephyrfs_core::engine::{
     At, ChunkScan, ClusterChange, ClusterError, ClusterVersion, Consistency, EngineError, EngineStatus,
@@ -467,6 +468,14 @@ impl Engine for ScriptedEngine {
         _: &mut (dyn FnMut(EncodedRows) -> bool + Send),
     ) -> Result<AppliedIndex, EngineError> {
         Ok(self.totals().index)
+    }
+
+    async fn last_change(&self) -> Result<Option<ChangeMark>, EngineError> {
+        Ok(None)
+    }
+
+    async fn changed_rows(&self, _: ChangeMark) -> Result<Option<ChangedRows>, EngineError> {
+        Ok(None)
     }
 
     fn now(&self) -> Timestamp {

@@ -132,6 +132,7 @@ async fn request_body_examples_are_valid_requests() {
         ("/api/v1/cluster/resize", "post", "", 409),
         ("/api/v1/cluster/transfer-leader", "post", "", 409),
         ("/api/v1/invitations", "post", "", 409),
+        ("/api/v1/admin/kit-confirmation", "post", "", 409),
         ("/api/v1/tokens", "post", "", 201),
         ("/api/v1/users", "post", "", 201),
         ("/api/v1/users/{name}/credentials", "post", "anna", 201),

@@ -2,10 +2,11 @@
 
 use super::Finding;
 use crate::health::ProblemKind::{
-    self, BackupsFailing, DiskFault, DiskLost, DrainsBlocked, FilesLost, FilesUnavailable, HealthUnknown,
-    HistoryTakesSpace, MassChange, NoSurvivingBackup, NodesAsleep, NodesBehind, NodesDead, NodesFull,
-    NodesTooOld, NodesUnreachable, PoorlySpread, RepairLacksRoom, SpaceHeldForBackup, SpaceLow, SpaceRunsOut,
-    TrafficRunsOut, UnderReplicated, UploadsFail, UploadsFailDuringSleep, VersionsLost, VersionsUnavailable,
+    self, BackupsFailing, ChangesOnlyHere, DiskFault, DiskLost, DrainsBlocked, FilesLost, FilesUnavailable,
+    HealthUnknown, HistoryTakesSpace, MassChange, NoSurvivingBackup, NodesAsleep, NodesBehind, NodesDead,
+    NodesFull, NodesTooOld, NodesUnreachable, PoorlySpread, RepairLacksRoom, SpaceHeldForBackup, SpaceLow,
+    SpaceRunsOut, TrafficRunsOut, UnderReplicated, UploadsFail, UploadsFailDuringSleep, VersionsLost,
+    VersionsUnavailable,
 };
 use crate::row::Incident;
 
@@ -16,6 +17,7 @@ const OF_MISSING_NODE: &[ProblemKind] = &[
     RepairLacksRoom,
     UploadsFailDuringSleep,
     NodesBehind,
+    ChangesOnlyHere,
 ];
 
 /// Causes, with the consequences that need no message of their own at first.

@@ -42,7 +42,9 @@ fn only_backups_on_active_nodes_or_outside_the_replicas_count() {
         ),
         (
             on().node(holder("a", 5, 5).draining())
-                .with(|scene| scene.backups.on_nodes.as_mut().unwrap().key = 2),
+                .with(|scene| scene.backups.on_nodes.as_mut().unwrap().key = 2)
+                // The key was replaced with this start, so the node is not late yet.
+                .with(|scene| scene.cluster.supervised_since = seconds_ago(60)),
             "no active storage node has one yet",
             Some("no_surviving_backup"),
         ),
@@ -67,6 +69,13 @@ fn only_backups_on_active_nodes_or_outside_the_replicas_count() {
         (
             on().node(holder("a", 3_600, 5)),
             "1 h old, on a; it was still complete 5 s ago",
+            None,
+        ),
+        (
+            on().node(holder("a", 3_600, 5))
+                .node(holder("b", 3_600, 50))
+                .with(|scene| scene.backups.changed_at = Some(seconds_ago(20))),
+            "up to date, on a",
             None,
         ),
         (

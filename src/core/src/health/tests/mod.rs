@@ -150,6 +150,7 @@ impl Scene {
 
     fn diagnosis(&self) -> Diagnosis {
         diagnose(&Facts {
+            backups_complete_until: &[],
             history: &self.history,
             plain: self.plain,
             watched: &self.watched,

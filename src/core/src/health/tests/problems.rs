@@ -324,6 +324,28 @@ fn rows_of_the_directory() -> Vec<Row> {
     vec![
         row(equal(), []),
         row(
+            equal().with(|scene| scene.backups.is_key_unconfirmed = true),
+            [
+                "kit_unconfirmed, 1: No one has shown that they have a copy of the kit or key that brings the files back",
+            ],
+        ),
+        row(
+            equal().with(|scene| {
+                scene.backups.unconfirmed = Some(crate::health::Unconfirmed {
+                    after: Some(crate::units::Timestamp::EPOCH),
+                    counts: crate::changed_rows::ChangeCounts {
+                        revocations: 2,
+                        policies: 1,
+                        ..Default::default()
+                    },
+                });
+            }),
+            [
+                "changes_only_here, 1: Changes exist only on this server, because no storage node has confirmed them: \
+                 all since 1970-01-01T00:00:00Z (2 revocations, 1 policy change)",
+            ],
+        ),
+        row(
             equal().with(|scene| scene.backups = crate::health::BackupFacts::default()),
             ["no_surviving_backup, 1: No backup would survive the loss of all replicas"],
         ),

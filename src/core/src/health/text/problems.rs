@@ -58,6 +58,7 @@ impl Problem {
             Details::NewerBackup { nodes, cluster } => {
                 format!("{} (--cluster {cluster:016x})", first_names(nodes))
             }
+            Details::Unconfirmed(unconfirmed) => unconfirmed.to_string(),
             Details::Replicas(names) => first_names(names),
             Details::Keys(keys) => {
                 let describe = |(name, key): &(String, Option<String>)| {
@@ -197,6 +198,12 @@ impl ProblemKind {
             Self::MassChange => "A large part of a folder was deleted or replaced",
             Self::DrainsBlocked => "Too few nodes can take the chunks of draining nodes",
             Self::CertificatesExpire => "Certificates expire soon, or have expired",
+            Self::ChangesOnlyHere => {
+                "Changes exist only on this server, because no storage node has confirmed them"
+            }
+            Self::KitUnconfirmed => {
+                "No one has shown that they have a copy of the kit or key that brings the files back"
+            }
             Self::BackupsFailing => "Scheduled backups fail",
             Self::SpaceHeldForBackup => "Chunks of deleted files hold space until a backup succeeds",
             Self::NewerBackup => "Storage nodes have a newer backup than the recovered one",
@@ -383,7 +390,16 @@ impl ProblemKind {
             Self::DrainsBlocked => "Add nodes or space, or run `coordinator node cancel-drain ID`.",
             Self::CertificatesExpire => {
                 "Run `coordinator cluster renew`, or `coordinator cert renew` if the cluster is not from `cluster init`. \
-                 The log of a joined node says why it has not renewed its own."
+                 The log of a joined node says why it has not renewed its own. For a hub's public certificate, remove the cause \
+                 that is named here, or replace the files of --tls-cert."
+            }
+            Self::ChangesOnlyHere => {
+                "They would be lost with this server, and new files are refused meanwhile. Bring a storage node on another \
+                 machine back, or invite a new one. If the nodes run, their logs show the reason."
+            }
+            Self::KitUnconfirmed => {
+                "Without it, all files are lost with the servers. Run `coordinator backup confirm`, and enter your own copy: \
+                 the kit of a hub, which `coordinator hub --show-kit` shows, or else the line in cluster/ca/recovery.key."
             }
             Self::BackupsFailing => {
                 "If all replicas were lost now, so would be the changes since the last backup. The logs of the replicas, \
@@ -398,7 +414,7 @@ impl ProblemKind {
                  so files that count as lost may return with them."
             }
             Self::NewerBackup => {
-                "To use it, stop the replicas, move their data away, and repeat `coordinator backup recover` with that \
+                "To use it, stop the hub or the replicas, move the data away, and repeat the recovery with that \
                  option. This undoes all changes since the recovery. `coordinator deletions approve` would delete its newer files."
             }
             Self::DeletionsOnHold => {
@@ -420,9 +436,10 @@ impl ProblemKind {
                 "Give every replica cluster/ca/recovery.key as backup.recovery_key_file, and restart it."
             }
             Self::NoSurvivingBackup => {
-                "Without one, the chunks are useless. If storage nodes or their disks have failed, bring them back first. \
+                "Without one, the chunks are useless. Nodes on the machine of the only replica do not count, so add one elsewhere. \
+                 If storage nodes or their disks have failed, bring them back first. \
                  They keep backups if every replica has backup.recovery_key_file; otherwise set that, or set backup.location to a bucket. If another tool copies the backups or \
-                 the database to another machine, set backup.copied_elsewhere. Nodes on the machine of the only replica do not count."
+                 the database to another machine, set backup.copied_elsewhere."
             }
             Self::NoUpgradeBackup => {
                 "The leader's log shows the reason. Correct backup.location, or free space there. To upgrade without a way \

@@ -4,11 +4,12 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::changed_rows::ChangeMark;
 use crate::id::NodeId;
 use crate::row::{
-    Announcement, AnnouncementRow, CertificateWarningRow, Fingerprint, KeyNote, KeyRecord, KeyRow, Link,
-    LinkRow, MonitoringRecord, MonitoringRow, NamedRow, Ownership, RecoveryRow, TokenDraft, TokenKind,
-    TokenRow, User, UserRow,
+    Announcement, AnnouncementRow, CertificateWarningRow, ClusterRow, Fingerprint, KeyNote, KeyRecord,
+    KeyRow, Link, LinkRow, MonitoringRecord, MonitoringRow, NamedRow, Ownership, RecoveryRow, SavedKeys,
+    TokenDraft, TokenKind, TokenRow, User, UserRow,
 };
 use crate::units::{Millis, Timestamp};
 
@@ -73,6 +74,10 @@ pub enum StoredKind {
     Recovery {
         later_nodes: Vec<NodeId>,
         lost_cluster: u64,
+        #[serde(default, rename = "through@18")]
+        through: Option<ChangeMark>,
+        #[serde(default, rename = "complete_state@18")]
+        complete_state: Option<Box<ClusterRow>>,
     },
     #[serde(rename = "Link@16")]
     Link(Box<Link>),
@@ -112,6 +117,12 @@ impl NewRow {
         Self::without_secret("keys".to_owned(), kind, valid_for)
     }
 
+    /// Returns a new record that the operator has entered their copy of these keys.
+    pub fn saved_keys(saved: SavedKeys) -> Self {
+        let kind = StoredKind::Keys(Box::new(KeyRecord::Saved(saved)));
+        Self::without_secret("keys".to_owned(), kind, None)
+    }
+
     /// Returns a new record of monitoring.
     pub fn monitoring(record: MonitoringRecord) -> Self {
         let kind = StoredKind::Monitoring(Box::new(record));
@@ -139,6 +150,19 @@ impl NewRow {
     /// Returns true if the row is a scheduled mirror.
     pub(crate) const fn is_mirror(&self) -> bool {
         matches!(&self.kind, StoredKind::Monitoring(record) if matches!(**record, MonitoringRecord::Mirror(_)))
+    }
+
+    /// Returns true if the replicas write the row without a request.
+    pub(crate) const fn is_written_by_cluster(&self) -> bool {
+        match &self.kind {
+            StoredKind::TicketKey | StoredKind::CertificateWarning | StoredKind::Announcement(_) => true,
+            StoredKind::Keys(record) => matches!(**record, KeyRecord::Note(_)),
+            StoredKind::Monitoring(record) => matches!(
+                **record,
+                MonitoringRecord::Ledger(_) | MonitoringRecord::UsedSpace(_)
+            ),
+            _ => false,
+        }
     }
 
     /// Returns the row that is created at `now`.
@@ -216,6 +240,8 @@ impl From<NamedRow> for StoredNamedRow {
             NamedRow::Recovery(recovery) => StoredKind::Recovery {
                 later_nodes: recovery.later_nodes,
                 lost_cluster: recovery.lost_cluster,
+                through: recovery.through,
+                complete_state: recovery.complete_state,
             },
         };
         Self {
@@ -262,11 +288,15 @@ impl From<StoredNamedRow> for NamedRow {
             StoredKind::Recovery {
                 later_nodes,
                 lost_cluster,
+                through,
+                complete_state,
             } => {
                 return Self::Recovery(RecoveryRow {
                     later_nodes,
                     lost_cluster,
                     backup_at: created_at,
+                    through,
+                    complete_state,
                 });
             }
             StoredKind::Keys(record) => {

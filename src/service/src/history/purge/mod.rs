@@ -93,10 +93,6 @@ impl History {
         if !dry_run {
             tracing::info!(%file, versions = purged.value.versions, "Versions purged");
         }
-        if !dry_run && purged.value.versions > 0 {
-            // The space is free only after a backup without these versions.
-            self.base.want_node_backups(context.deadline).await;
-        }
         Ok(purged)
     }
 
