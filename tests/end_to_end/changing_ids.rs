@@ -135,13 +135,16 @@ async fn unregister(coordinator: &TestNode, id: &str) {
 /// Returns the nodes that lookups name for a chunk.
 async fn named(coordinator: &TestNode, chunk: &str) -> Value {
     let rest = coordinator.rest();
-    let one = rest.get(&format!("/api/v1/chunks/{chunk}/locations")).await.body;
-    let many = rest
-        .post("/api/v1/chunk-locations", &json!({"chunk_ids": [chunk]}))
-        .await
-        .body;
-    assert_eq!(one["node_ids"], many["results"][0]["node_ids"]);
-    one["node_ids"].clone()
+    // Repair may plan a copy between the two requests.
+    until("both lookups name the same nodes", async || {
+        let one = rest.get(&format!("/api/v1/chunks/{chunk}/locations")).await.body;
+        let many = rest
+            .post("/api/v1/chunk-locations", &json!({"chunk_ids": [chunk]}))
+            .await
+            .body;
+        (one["node_ids"] == many["results"][0]["node_ids"]).then(|| one["node_ids"].clone())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
