@@ -1,5 +1,6 @@
 """Measurements that take too long for a test, or need an idle machine. Run them with optimized binaries."""
 
+import os
 import statistics
 import time
 
@@ -7,7 +8,7 @@ import pytest
 from cluster import Cluster
 from network import Server, at_home
 from programs import Gateway, User, open_volunteers, sent_by
-from support import random_files, wait_for
+from support import random_files
 
 MIB = 1 << 20
 IDLE_CHUNKS = 250_000
@@ -16,17 +17,8 @@ CHUNKS_PER_FILE = 100
 SAMPLE_SECONDS = 300
 DOWNLINK_MBITS = 50
 DOWNLOAD_SIZE = 96 * MIB
-
-
-def send_backup(cluster, nodes):
-    """The backup that follows an upload must not fall into the sample, which would count it as 288 backups a day."""
-
-    def backups():
-        return [node.process.log().count("Stored an encrypted backup") for node in nodes]
-
-    before = backups()
-    cluster.run("backup", "create")
-    wait_for(backups, lambda counts: all(now > earlier for now, earlier in zip(counts, before, strict=True)))
+SINGLE_PUTS = 21
+MIRRORED_FILES = 10_000
 
 
 def restart(nodes):
@@ -52,7 +44,6 @@ def measure_idle_nodes(internet):
         uploader.put(f"folder-{number}", files, "--durability=3", "--chunk-size=1KiB")
     cluster.wait_until_two_nodes_may_fail()
     assert [len(node.chunks()) for node in nodes] == [IDLE_CHUNKS] * len(nodes)
-    send_backup(cluster, nodes)
 
     sample = mean_bytes_sent(nodes, lambda: time.sleep(SAMPLE_SECONDS))
     print(f"An idle node with {IDLE_CHUNKS:,} chunks sends {sample * 86_400 / SAMPLE_SECONDS / 1e6:.1f} MB a day")
@@ -88,3 +79,30 @@ def measure_downloads(internet):
 
     print(f"The command line uses {percent_of_downlink(lambda: ana.assert_reads('film', film))} % of the line")
     print(f"The gateway uses {percent_of_downlink(read_through_gateway)} % of the line")
+
+
+def seconds_of(action):
+    began = time.monotonic()
+    action()
+    return time.monotonic() - began
+
+
+@pytest.mark.timeout(3600)
+def measure_waiting_for_backups(internet):
+    """Run it with the binaries of 0.20 too, whose writes did not wait for the nodes."""
+    cluster = Cluster(Server(internet, "server"), timers={})
+    nodes = open_volunteers(cluster, "ben", "cat", "dan")
+    ana = User(cluster, at_home(internet, "ana"))
+    gateway = Gateway(cluster, ana.host)
+    # A round trip between a home and the server takes 40 ms.
+    for party in (ana, *nodes):
+        party.host.site.line.delay_ms = 20
+
+    puts = [seconds_of(lambda: gateway.request("PUT", "note", os.urandom(1000))) for _ in range(SINGLE_PUTS)]
+    print(f"A small put through a gateway takes {statistics.median(puts) * 1000:.0f} ms")
+    folder = ana.host.directory / "folder"
+    folder.mkdir()
+    for name, content in random_files(count=MIRRORED_FILES, size=1000).items():
+        (folder / name).write_bytes(content)
+    seconds = seconds_of(lambda: ana.run("file", "put", folder, "--delete"))
+    print(f"A mirror of {MIRRORED_FILES:,} files takes {seconds:.1f} s")

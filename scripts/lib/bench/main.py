@@ -8,7 +8,20 @@ import argparse
 import signal
 import sys
 
-from lib.bench import coding, etcd, files, growth, memory, postgres, replica, request_cost, s3, shares, slow_transfers
+from lib.bench import (
+    coding,
+    etcd,
+    files,
+    growth,
+    loss,
+    memory,
+    postgres,
+    replica,
+    request_cost,
+    s3,
+    shares,
+    slow_transfers,
+)
 from lib.bench.common import Benchmarks
 
 
@@ -17,7 +30,20 @@ def main() -> None:
         prog="scripts/bench", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     benchmarks = Benchmarks(parser)
-    for module in (replica, request_cost, shares, etcd, postgres, files, coding, s3, slow_transfers, growth, memory):
+    for module in (
+        replica,
+        request_cost,
+        shares,
+        etcd,
+        postgres,
+        files,
+        coding,
+        s3,
+        slow_transfers,
+        growth,
+        memory,
+        loss,
+    ):
         module.register(benchmarks)
     options = parser.parse_args()
     # By default, this signal would leave the servers and their data behind.
