@@ -291,6 +291,8 @@ def test_kit_brings_back_a_hub_whose_cas_were_replaced(hub):
         lambda: hub.attempt("cluster", "retire-ca", f"--dir={hub.directory}").returncode == 0, "the nodes", pause=1
     )
 
+    trusted = [hub.root / f"disk-{number}/join/ca.crt" for number in range(len(nodes))]
+    wait_for(lambda: all(file.read_text().count("BEGIN") == 1 for file in trusted), "the nodes to drop the old CA")
     assert "CAs were replaced" in hub.refusal("backup", "confirm", input=old_kit)
     token = hub.new_token("ana")
     old_key = hub.s3(token)._request_signer._credentials
