@@ -52,7 +52,7 @@ impl<R: AsyncRuntime> RaftEngine<R> {
     }
 
     /// Waits for a leader, with a later term than `after_term` if it is given. Returns `None` if this replica stops.
-    pub(super) async fn next_leader(&self, after_term: Option<u64>) -> Option<Leader> {
+    pub(in crate::engine) async fn next_leader(&self, after_term: Option<u64>) -> Option<Leader> {
         let mut changes = self.raft.server_metrics();
         loop {
             if let Some(leader) = self.leader().filter(|leader| Some(leader.term) > after_term) {

@@ -119,7 +119,10 @@ impl<R: AsyncRuntime> RaftEngine<R> {
                         failures = failures.saturating_add(1);
                         let _waiting = self.log.meter().stage(Stage::LeaderWait);
                         // Retries immediately when there is a new leader.
-                        self.wait_for_leader(term, retry_delay(failures)).await;
+                        if let Ok(None) = R::timeout(retry_delay(failures), self.next_leader(term)).await {
+                            // This replica has stopped, so further rounds would fail without a pause.
+                            return Err(no_leader());
+                        }
                     }
                     done => return done,
                 }
