@@ -40,6 +40,8 @@ def backup_bytes(network: Deployment) -> int:
 def fill(network: Deployment, files: int) -> None:
     report_progress(f"registering {files:,} files")
     network.command("repair", "pause")
+    # The simulated clients do not encrypt.
+    network.command("policy", "set", "/", "--encryption=optional")
     shape = [f"--chunks={files}", "--chunks-per-file=1", "--batches", "--nodes=10", "--files-per-second=0"]
     timing = ["--heartbeat=2s", "--duration=1s", "--timeout=1m", "--capacity=100TB"]
     network.run("fleet", "run", f"--endpoint={network.grpc}", *network.operator, *shape, *timing)
