@@ -109,7 +109,8 @@ mod tests {
     use super::{BackupLabel, Chain, LINK_HEADER_BYTES, link_hash, read_links};
 
     fn chain_of(contents: &[&[u8]]) -> (Vec<BackupLabel>, Vec<u8>) {
-        let (mut labels, mut file) = (Vec::<BackupLabel>::new(), Vec::new());
+        let mut labels = Vec::<BackupLabel>::new();
+        let mut file = Vec::new();
         for (index, content) in (1..).zip(contents) {
             let previous = labels.last().map_or(0, |last| last.hash);
             let label = BackupLabel {

@@ -36,7 +36,8 @@ pub(super) fn seal_segment(rows: &ChangedRows, key: &EncryptionKey) -> io::Resul
 }
 
 fn open_segment(file: &File, part: Range<u64>, key: &EncryptionKey) -> io::Result<ChangedRows> {
-    let (mut compressed, mut encoded) = (Vec::new(), Vec::new());
+    let mut compressed = Vec::new();
+    let mut encoded = Vec::new();
     section(file, part)?.read_to_end(&mut compressed)?;
     key.decrypt(&mut compressed).map_err(io::Error::other)?;
     GzDecoder::new(compressed.as_slice()).read_to_end(&mut encoded)?;
@@ -154,7 +155,8 @@ impl Links {
         if BackupLabel::from_header(input.fill_buf()?).is_none() {
             return Ok(None);
         }
-        let (mut segments, mut start) = (Vec::new(), 0);
+        let mut segments = Vec::new();
+        let mut start = 0;
         let note = |label: &BackupLabel| {
             segments.push(start + LINK_HEADER_BYTES as u64..label.bytes);
             start = label.bytes;
@@ -233,7 +235,8 @@ fn next_row(input: &mut BufReader<File>) -> io::Result<Option<Row>> {
     if input.fill_buf()?.is_empty() {
         return Ok(None);
     }
-    let (mut length, mut bytes) = ([0; 8], Vec::new());
+    let mut length = [0; 8];
+    let mut bytes = Vec::new();
     input.read_exact(&mut length)?;
     input.take(u64::from_le_bytes(length)).read_to_end(&mut bytes)?;
     decode_row(&bytes).map(Some).map_err(io::Error::other)

@@ -1,4 +1,4 @@
-//! Decides whether a backup from the nodes has every change that the lost cluster acknowledged.
+//! Decides whether a backup from the nodes has every change that they had confirmed to the lost cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,8 @@ use super::labels::is_chain_of;
 /// What a recovery knows about the changes after its backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Completeness {
-    /// Each change was acknowledged only when one of the holders had it, and none of them has a later one.
+    /// All awaited holders have answered, and none has a later change. So only what was acknowledged with a warning,
+    /// while no holder answered, can be missing.
     Complete,
     /// These nodes may have later changes.
     MayBeOn(BTreeSet<NodeId>),

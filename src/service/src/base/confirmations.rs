@@ -189,7 +189,8 @@ impl Base {
         let Some(last) = self.engine.last_change().await.map_err(|_| unconfirmed())? else {
             return Ok(());
         };
-        let (confirmations, index) = (&self.confirmations, index.min(last.index));
+        let confirmations = &self.confirmations;
+        let index = index.min(last.index);
         confirmations.wanted.send_if_modified(|wanted| {
             let is_later = index > *wanted;
             *wanted = index.max(*wanted);

@@ -76,7 +76,8 @@ impl Base {
     ) -> Result<Vec<Result<At<C::Output>, ServiceError>>, ServiceError> {
         let untyped = |(command, idempotency): (C, _)| (command.into_command(), idempotency);
         let commands: Vec<_> = commands.into_iter().map(untyped).collect();
-        let (end, deadline) = (deadline, Some(deadline));
+        let end = deadline;
+        let deadline = Some(deadline);
         if has_passed(deadline) {
             return Err(missed_before_write());
         }
@@ -185,7 +186,8 @@ impl Base {
         idempotency: Option<Idempotency>,
         within: Duration,
     ) -> Result<At<Response>, EngineError> {
-        let (name, need) = (command.name(), command.confirmation());
+        let name = command.name();
+        let need = command.confirmation();
         let end = clock::now() + within;
         self.expect_confirmation(need, end).await?;
         let proposal = Proposal {

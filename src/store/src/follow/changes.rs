@@ -55,7 +55,8 @@ impl Backups {
         if self.labels().is_none() {
             self.scan().await?;
         }
-        let (mut state, mut news) = (self.state.subscribe(), self.node.news());
+        let mut state = self.state.subscribe();
+        let mut news = self.node.news();
         let mut appended = None;
         let mut pause = FIRST_RETRY;
         loop {

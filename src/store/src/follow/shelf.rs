@@ -163,7 +163,8 @@ impl Shelf {
             files.revision(&stored.path)
         };
         stored.revision = append().map_err(FollowError::at(&stored.path))?;
-        (stored.label, stored.is_outdated) = (label.clone(), false);
+        stored.label = label.clone();
+        stored.is_outdated = false;
         Ok(shelf.sorted())
     }
 
@@ -177,7 +178,8 @@ impl Shelf {
     pub(super) fn outdated(&self, files: &dyn FileSystem) -> Result<Self, FollowError> {
         let mut shelf = self.clone();
         if let Some(stored) = shelf.0.iter_mut().find(|stored| stored.is_intact) {
-            let (mark, folder) = (stored.outdated_mark(), stored.path.with_file_name(""));
+            let mark = stored.outdated_mark();
+            let folder = stored.path.with_file_name("");
             let write = || {
                 self.delete_unused_marks(files, &folder)?;
                 files.create(&mark)?;
@@ -383,7 +385,8 @@ mod tests {
 
     #[test]
     fn chain_continues_after_a_torn_append_and_is_outdated_only_until_it_grows() {
-        let (disk, files) = (tempfile::tempdir().unwrap(), LocalFileSystem::default());
+        let disk = tempfile::tempdir().unwrap();
+        let files = LocalFileSystem::default();
         let roots = [disk.path().to_owned()];
         let (base, content) = link_after(&BackupLabel::default(), b"base");
         let shelf = fetch(&roots, base.clone(), &content).unwrap();

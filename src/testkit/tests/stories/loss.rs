@@ -31,7 +31,8 @@ fn backup_bytes(scene: &Scene, node: usize) -> usize {
 #[test]
 #[ignore = "scripts/test slow"]
 fn every_acknowledged_change_survives_the_only_replica() {
-    let (mut seen, mut acknowledged) = (BTreeSet::new(), 0);
+    let mut seen = BTreeSet::new();
+    let mut acknowledged = 0;
     for seed in 0..40 {
         let outcome = play(seed, None)
             .unwrap_or_else(|finding| panic!("scripts/simulate --loss --seed {seed}: {finding}"));

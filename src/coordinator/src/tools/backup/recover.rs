@@ -199,7 +199,8 @@ impl Recovery<'_> {
         output: &mut Output<'_>,
     ) -> Result<(), CliError> {
         let config = &settings::load(config)?.config;
-        let (key, scratch) = (recovery_key(config)?, std::env::temp_dir());
+        let key = recovery_key(config)?;
+        let scratch = std::env::temp_dir();
         let mut is_running = false;
         let collected = if let Some(file) = self.given.take() {
             self.merge_given(file, &key, &scratch)?
@@ -294,7 +295,8 @@ impl Recovery<'_> {
         output: &mut Output<'_>,
     ) -> Result<Contents, CliError> {
         let config = &settings::load(config)?.config;
-        let (key, scratch) = (recovery_key(config)?, config.scratch_path());
+        let key = recovery_key(config)?;
+        let scratch = config.scratch_path();
         let connector = connector(config)?;
         let configured = config.grpc.public_addresses.iter().chain(&config.cluster.peers);
         self.addresses.extend(configured.map(ToString::to_string));
@@ -310,7 +312,8 @@ impl Recovery<'_> {
             let serving = listen(config, &collector, output)?;
             collect(&collector, serving, &scratch, &self.args.waiting, output).await?
         };
-        let (file, name) = (&collected.backup.file, self.backup_name());
+        let file = &collected.backup.file;
+        let name = self.backup_name();
         let contents = sealed::inspect(file, &name, &key).map_err(local)?;
         // The backup may know replicas that this copy of the folder does not, and one may have returned meanwhile.
         for replica in contents.replicas.values() {
@@ -452,7 +455,8 @@ fn refuse_existing_data(database: &Path) -> Result<(), CliError> {
 
 /// Returns the rows that tell the new cluster about its recovery, with their ids.
 fn records(report: &Report<'_>, key: &EncryptionKey) -> Vec<(&'static str, NamedRow)> {
-    let (header, backup) = (&report.contents.header, &report.collected.backup);
+    let header = &report.contents.header;
+    let backup = &report.collected.backup;
     let mark = RecoveryRow {
         later_nodes: report.later_nodes(),
         lost_cluster: labels::short_digest(&header.cluster_id),

@@ -220,7 +220,8 @@ impl NodeBackups {
             replaces: plan.replaces,
             ..BackupLabel::default()
         };
-        let (engine, key) = (Arc::clone(&self.base.engine), settings.key.clone());
+        let engine = Arc::clone(&self.base.engine);
+        let key = settings.key.clone();
         let waiting = AbandonOnDrop::default();
         let abandoned = Arc::clone(&waiting.abandoned);
         let writing = async move { write(&*engine, &settings, &header, &abandoned).await };
@@ -230,7 +231,8 @@ impl NodeBackups {
             let reason = "encryption began during the backup".to_owned();
             return Err(ServiceError::Unavailable { reason });
         }
-        (label.bytes, label.hash) = (bytes, BackupLabel::shorten(hash.as_bytes()));
+        label.bytes = bytes;
+        label.hash = BackupLabel::shorten(hash.as_bytes());
         Ok(Prepared {
             label: signed(label, &key),
             hash,

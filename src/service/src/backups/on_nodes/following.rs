@@ -163,7 +163,9 @@ impl NodeBackups {
         let Some(rows) = self.base.read("the changed rows", None, reading).await? else {
             return Ok(None);
         };
-        let (through, is_small, key) = (rows.through, rows.rows.len() <= ROWS_WITHOUT_THREAD, key.clone());
+        let through = rows.through;
+        let is_small = rows.rows.len() <= ROWS_WITHOUT_THREAD;
+        let key = key.clone();
         let seal = move || seal_segment(&rows, &key);
         let sealed = if is_small {
             seal()

@@ -115,7 +115,8 @@ impl NodeBackups {
         cluster: &ClusterRow,
         schedule: Schedule,
     ) -> Result<Vec<Holder>, ServiceError> {
-        let (own_host, now) = (gethostname::gethostname(), self.base.now());
+        let own_host = gethostname::gethostname();
+        let now = self.base.now();
         let own_host = own_host.to_string_lossy();
         let choice = HolderChoice {
             current: &cluster.holders,
@@ -150,7 +151,8 @@ impl NodeBackups {
             if standing.counted.is_empty() && !counted.is_empty() {
                 standing.counted_since = clock::now();
             }
-            (standing.rule, standing.counted) = (rule, counted);
+            standing.rule = rule;
+            standing.counted = counted;
             has_changed
         });
     }
@@ -210,7 +212,8 @@ impl NodeBackups {
                 return false;
             };
             schedule.kept_by(node).is_none_or(|kept| {
-                let (age, has_more) = (now.since(kept.current_at), kept.current_at < follower.through.at);
+                let age = now.since(kept.current_at);
+                let has_more = kept.current_at < follower.through.at;
                 age >= max_age || has_more && (age >= MIN_RECORD_AGE || kept.current_at < schedule.wanted_at)
             })
         };

@@ -147,7 +147,8 @@ async fn recover(
         Conduct::SendsOtherBytes,
         Conduct::HidesChanges,
     ];
-    let (odd, conduct) = (nodes[0], *conducts.choose(dice).unwrap());
+    let odd = nodes[0];
+    let conduct = *conducts.choose(dice).unwrap();
     misbehave(world, odd, conduct, dice).await;
 
     let mut recovered = Recovered::from_nodes(world).await?;

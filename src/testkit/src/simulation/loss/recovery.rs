@@ -109,10 +109,8 @@ impl Recovered {
             let _outcome = lost.apply(envelope, AppliedIndex::new(index));
         }
         let exact_rows = |model: &Model| Vec::from_iter(model.rows().into_iter().filter(is_exact));
-        let (expected, found) = (
-            exact_rows(&lost),
-            exact_rows(&Model::from_iter(self.rows.clone())),
-        );
+        let expected = exact_rows(&lost);
+        let found = exact_rows(&Model::from_iter(self.rows.clone()));
         if expected == found {
             return Ok(());
         }
